@@ -117,7 +117,7 @@ impl<'a> Source<'a> {
 // Inlined, each entrance keeps only its own branches.
 #[inline(always)]
 pub(crate) fn check(
-    node: NodeView<'_>,
+    view: NodeView<'_>,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
@@ -127,16 +127,16 @@ pub(crate) fn check(
     let is_new = matches!(source.entrance, Entrance::Connection(_) | Entrance::Call);
     let is_loader = matches!(source.entrance, Entrance::Connection(client) if client.session.is_loader);
 
-    check_entrance(node, source, command, args)?;
-    acl::check(source, command, args, node.now)?;
-    check_mode(node, source, command, args)?;
-    if is_new && node.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
+    check_entrance(view, source, command, args)?;
+    acl::check(source, command, args, view.now)?;
+    check_mode(view, source, command, args)?;
+    if is_new && view.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
-    if is_loader || node.shared.shortcuts.concern_site() || node.shared.may_be_replaced() {
-        standby::check(node, source, command, args)?;
+    if is_loader || view.shared.node.shortcuts.concern_site() || view.shared.may_be_replaced() {
+        standby::check(view, source, command, args)?;
     }
-    if node.shared.topology.is_too_new(command, args) {
+    if view.shared.node.topology.is_too_new(command, args) {
         return reject(crate::base::errors::TOO_NEW);
     }
     if needs_memory(source, command) && is_full() && !frees_memory(source, command, args) {
@@ -144,23 +144,23 @@ pub(crate) fn check(
     }
     // Other commands meet the limit of their store at the primary, which can evict or wait first.
     if let Entrance::Script { ignores_memory: false, .. } = source.entrance
-        && let Some(error) = node.shared.store_refusal(command, args, source.db)
+        && let Some(error) = view.shared.memory.store_limits.refusal(command, args, source.db)
     {
         return reject(error);
     }
     // Once a script has written, its primaries decide: they can undo a transaction as a whole.
     let may_stop = is_new || matches!(source.entrance, Entrance::Script { ignores_memory: false, .. });
-    if may_stop && replicas::are_missing(node, source.db, command, args) {
+    if may_stop && replicas::are_missing(view, source.db, command, args) {
         return reject(NO_REPLICAS);
     }
     if let Entrance::Connection(client) = source.entrance
         && command.flags.has(Flags::ADMIN)
-        && !debug::is_allowed(command, node.limits.debug, client.session)
+        && !debug::is_allowed(command, view.limits.debug, client.session)
     {
         return reject(debug::NOT_ALLOWED);
     }
     // Last, so that a paused client still gets its errors at once.
-    if is_new && node.shared.is_paused() && pause::holds(node, source, command, args) {
+    if is_new && view.shared.is_paused() && pause::holds(view, source, command, args) {
         return Err(NotAdmitted::Wait);
     }
     Ok(())
@@ -169,7 +169,7 @@ pub(crate) fn check(
 /// Whether the entrance takes this command at all, whatever its user may do.
 #[inline(always)]
 fn check_entrance(
-    node: NodeView<'_>,
+    view: NodeView<'_>,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
@@ -177,16 +177,16 @@ fn check_entrance(
     match source.entrance {
         Entrance::Connection(client) => {
             if !client.knows_stores {
-                login::check_early(node, command, args)?;
+                login::check_early(view, command, args)?;
             }
-            if stores::are_awaited(node, client, command, args) {
+            if stores::are_awaited(view, client, command, args) {
                 Err(NotAdmitted::Wait)
             } else if !client.session.authenticated && !command.flags.has(Flags::NO_AUTH) {
                 reject(commands::connection::NOAUTH)
             } else if client.multi.is_some() && command.flags.has(Flags::NO_MULTI) {
                 reject(commands::transaction::NOT_IN_TRANSACTION)
             } else {
-                stores::refusal(node.shared, client, source.db, command, args).map_or(Ok(()), reject)
+                stores::refusal(view.shared, client, source.db, command, args).map_or(Ok(()), reject)
             }
         }
         Entrance::Script { .. } if command.flags.has(Flags::NOSCRIPT) => {
@@ -199,7 +199,7 @@ fn check_entrance(
 /// Whether a permitted command fits what its source is doing.
 #[inline(always)]
 fn check_mode(
-    node: NodeView<'_>,
+    view: NodeView<'_>,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
@@ -215,7 +215,7 @@ fn check_mode(
         }
         Entrance::Call => {
             // An HTTP route cannot show that its caller knows the new name.
-            if source.user.is_some() && node.shared.dialect.is_renamed(args.name()) {
+            if source.user.is_some() && view.shared.dialect.is_renamed(args.name()) {
                 return reject(format!("NOPERM the '{}' command is hidden by rename-command", command.name));
             }
             let is_limited = source.user.is_some_and(|user| !user.is_unrestricted());

@@ -163,7 +163,7 @@ impl<'a> Executor<'a> {
         // Before the reply is registered for a commit, which cannot be taken back.
         if *self.reply_room == ReplyRoom::Unreserved
             && reply.len() > LARGE_BYTES
-            && self.shared.transit_bytes() > self.shared.transit_budget()
+            && self.shared.memory.usage.transit_bytes() > self.shared.memory.usage.transit_budget()
         {
             *self.reply_room = ReplyRoom::Missing(reply.len());
             return Err(Refusal::NotNow);
@@ -343,7 +343,7 @@ impl<'a> Executor<'a> {
         started: Mono,
         reply: &[u8],
     ) -> u64 {
-        let nanos = self.shared.clock.mono().0 - started.0;
+        let nanos = self.shared.node.clock.mono().0 - started.0;
         self.calls.count(command, nanos, reply);
         self.calls.log_if_slow(self.limits, command, args, nanos);
         nanos
@@ -408,13 +408,13 @@ impl<'a> Executor<'a> {
             Run::Write(_) if accesses.iter().any(|a| a.record.bytes().len() > COPIED_BYTES_MAX) => {
                 reply.error(TOO_MUCH);
             }
-            Run::Write(_) if self.shared.topology.is_too_new(command, args) => {
+            Run::Write(_) if self.shared.node.topology.is_too_new(command, args) => {
                 reply.error(crate::base::errors::TOO_NEW);
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.idempotence = self.idempotence;
-                if self.shared.is_standby() {
+                if self.shared.node.is_standby() {
                     standby::adapt(&mut context, command, &self.routing.site);
                 }
                 std::mem::swap(&mut context.parts, &mut self.parts);
@@ -492,19 +492,20 @@ impl<'a> Executor<'a> {
 
     /// The eviction policy of the selected database.
     fn policy(&self) -> Policy {
-        let store = self.shared.eviction.has_store_policies().then(|| self.stores.of_db(self.db)).flatten();
+        let store =
+            self.shared.memory.eviction.has_store_policies().then(|| self.stores.of_db(self.db)).flatten();
         store.and_then(|store| Policy::of_store(&store.rules)).unwrap_or(self.limits.eviction)
     }
 
     /// The time and the length of the reply before a command, while hot keys are tracked.
     fn mark(&self, reply: &Reply<'_>) -> Option<(Mono, usize)> {
-        self.shared.is_tracking_hot_keys().then(|| (self.shared.clock.mono(), reply.len()))
+        self.shared.telemetry.is_tracking_hot_keys().then(|| (self.shared.node.clock.mono(), reply.len()))
     }
 
     /// Charges the command's keys with the time and bytes since `mark`.
     fn track(&self, command: &Command, args: Args<'_>, mark: Option<(Mono, usize)>, reply: &Reply<'_>) {
         if let Some((started, before)) = mark {
-            self.shared.track_hot_keys(command, args, started, reply.len() - before);
+            self.shared.telemetry.track_hot_keys(command, args, started, reply.len() - before);
         }
     }
 

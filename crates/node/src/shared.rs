@@ -27,6 +27,8 @@ pub(crate) mod search;
 pub(crate) mod senders;
 pub(crate) mod site;
 
+pub(crate) mod all_memory;
+pub(crate) mod local_node;
 mod notifications;
 pub(crate) mod pipe;
 mod read_leases;
@@ -43,7 +45,10 @@ mod store_figures;
 pub(crate) mod store_limits;
 pub(crate) mod store_rules;
 mod stores;
+mod subjects;
 pub(crate) mod telemetry;
+#[cfg(test)]
+pub(crate) mod testing;
 mod topology;
 pub(crate) mod totals;
 mod transactions;
@@ -56,31 +61,26 @@ pub(crate) use self::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub(crate) use self::routing::{Destination, Routing};
 pub(crate) use self::script_cache::DIGEST_CHARS;
 
+use self::all_memory::Memory;
 use self::backup::BackupState;
-use self::defrag::Defrag;
-use self::eviction::Eviction;
 use self::libraries::LibraryState;
 use self::listeners::Listeners;
-use self::memory::Memory;
 use self::running_scripts::RunningScripts;
 use self::script_cache::ScriptCache;
-use self::shortcuts::{Reason, Shortcuts};
 use self::users::UserState;
-use crate::base::ReleasedBy;
+use crate::base::Limits;
 use crate::base::lease::Lease;
 use crate::base::local_call::{Call, NO_ADDRESS, PostedCall};
 use crate::base::platform::Platform;
 use crate::base::stats::AllStats;
 use crate::base::subscriptions::Registry;
-use crate::base::{Counter, Delivery, Limits, ReplyTo};
 use crate::partition::Role;
 use crate::shared::clients::ClientRegistry;
 use crate::shared::durability::Durability;
-use crate::shared::lease::Serving;
-use crate::shared::notifications::KeyspaceEvents;
+use crate::shared::local_node::LocalNode;
 use crate::shared::telemetry::Telemetry;
-use crate::shared::topology::Topology;
 use crate::wire::message::Correlation;
+use cluster::ClusterMap;
 use commands::acl::Users;
 use commands::dialect::Dialect;
 use crossbeam_utils::CachePadded;
@@ -88,7 +88,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId, PartitionId};
 
@@ -112,27 +112,13 @@ pub struct NodeConfig {
 /// Wakes a worker that waits for events.
 pub type Waker = Box<dyn Fn() + Send + Sync>;
 
-/// Messages that an empty mailbox keeps room for.
-const MAIL_KEPT_MAX: usize = 256;
-
-/// Its padded field also keeps it off the cache lines of its neighbours.
-struct Mailbox {
-    /// When the worker began its last turn, in nanoseconds.
-    turn_at: CachePadded<AtomicU64>,
-    mail: Mutex<Vec<Mail>>,
-    waker: RwLock<Option<Waker>>,
-    awake: AtomicBool,
-}
-
 /// The node's shared state; workers and the control plane hold it in an `Arc`.
 pub struct Shared {
-    pub(crate) config: NodeConfig,
-    pub(crate) clock: Clock,
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) transactions: transactions::SharedTransactions,
     /// The wall clock, in nanoseconds, when the monotonic clock read 0.
     pub(crate) wall_origin: u64,
-    pub(crate) platform: Arc<dyn Platform>,
     pub(crate) dialect: Arc<Dialect>,
-    pub(crate) lease: Lease,
     pub(crate) read_leases: read_leases::ReadLeases,
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
@@ -140,7 +126,6 @@ pub struct Shared {
     pub(crate) users: UserState,
     pub(crate) libraries: LibraryState,
     pub(crate) store_progress: stores::StoreProgress,
-    pub(crate) stats: AllStats,
     /// How often directives were changed while the server runs.
     pub(crate) limits_version: AtomicU64,
     /// Receivers of key changes, for client-side caching.
@@ -153,45 +138,28 @@ pub struct Shared {
     /// When a part of a long record was sent last, in monotonic nanoseconds.
     pub(crate) part_sent_at: AtomicU64,
     pub(crate) memory: Memory,
-    /// The partitions that may have branches or outcome records, by the worker that replicates them.
-    transacting: Box<[transactions::PartitionBits]>,
-    /// See [`Shared::round_trip`].
-    round_trip_nanos: AtomicU64,
-    /// How far the clock that gives transactions their age is ahead of the wall clock.
-    age_offset_us: AtomicU64,
     /// The settings of the map, and newer ones that were made here.
     settings: Mutex<cluster::ClusterSettings>,
     hash_key: AtomicU64,
     /// For the answers to proposals that lead to further ones.
     this: std::sync::Weak<Shared>,
-    hash_seed: AtomicU64,
     pub(crate) cache_leases: Arc<store::CacheLeaseCounters>,
     pub(crate) tag_writes: Arc<store::TagWrites>,
-    mailboxes: Vec<Mailbox>,
-    pub(crate) eviction: Eviction,
-    pub(crate) credits: credit::Credits,
     pub(crate) senders: senders::Senders,
     pub(crate) store_rules: store_rules::AppliedRules,
-    pub(crate) store_limits: store_limits::StoreLimits,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
-    pub(crate) defrag: Mutex<Defrag>,
     pub(crate) indexes: search::Indexes,
-    pub(crate) compression: compression::Compression,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
-    pub(crate) topology: Topology,
-    pub(crate) serving: Serving,
-    pub(crate) shortcuts: Shortcuts,
     /// Held while values are derived from the directives, so that older ones cannot overwrite newer ones.
     deriving: Mutex<()>,
     pub(crate) clients: ClientRegistry,
-    pub(crate) events: KeyspaceEvents,
-    pub(crate) durability: Durability,
+    pub(crate) durability: Arc<Durability>,
     pub(crate) telemetry: Telemetry,
     pub(crate) backups: BackupState,
-    cuts: cuts::Cuts,
+    pub(crate) cuts: Arc<cuts::Cuts>,
     archived: archive::Archived,
-    followers: followers::Followers,
+    pub(crate) followers: followers::Followers,
     pub(crate) site_state: site::SiteState,
 }
 
@@ -214,77 +182,55 @@ impl Shared {
     /// Keys are hashed with a seed made of `hash_key` and the cluster's id. All nodes need the same seed:
     /// SCAN goes in hash order, and its cursor must stay valid when a partition moves to another node.
     pub fn new(config: NodeConfig, clock: Clock, platform: Arc<dyn Platform>, hash_key: u64) -> Arc<Shared> {
-        let mailbox = || Mailbox {
-            turn_at: CachePadded::default(),
-            mail: Mutex::new(Vec::new()),
-            waker: RwLock::new(None),
-            awake: AtomicBool::new(false),
-        };
-        let started = clock.mono();
-        let shortcuts = Shortcuts::default();
-        shortcuts.follow(&platform.limits(), &cluster::ClusterMap::default());
-        shortcuts.set(Reason::ConfiguringStores, !platform.stores().is_empty());
+        let (workers, wall_origin) =
+            (config.workers, (clock.wall().0 * 1_000_000).wrapping_sub(clock.mono().0));
+        let node = Arc::new(LocalNode::new(config, clock, platform));
+        let (memory, durability) = (Memory::new(&node), Arc::default());
+        let cuts = Arc::new(cuts::Cuts::new(&node, &memory.usage, &durability));
         Arc::new_cyclic(|this| Shared {
             this: std::sync::Weak::clone(this),
-            telemetry: Telemetry::new(config.workers),
-            backups: BackupState::default(),
-            cuts: cuts::Cuts::default(),
+            telemetry: Telemetry::new(&node),
+            backups: BackupState::new(&node, &memory.usage),
             archived: archive::Archived::default(),
-            followers: followers::Followers::default(),
-            site_state: site::SiteState::new(config.workers),
-            durability: Durability::default(),
-            events: KeyspaceEvents::default(),
-            clients: ClientRegistry::new(config.node, clock.wall_us()),
-            serving: Serving::default(),
-            shortcuts,
+            followers: followers::Followers::new(&node, &memory.usage, &cuts),
+            site_state: site::SiteState::new(workers),
+            clients: ClientRegistry::new(node.me(), node.clock.wall_us()),
             deriving: Mutex::default(),
-            topology: Topology::new(&config),
-            stats: AllStats::new(config.workers),
-            mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
-            dialect: Arc::new(platform.dialect()),
-            lease: Lease::default(),
+            dialect: Arc::new(node.platform.dialect()),
             read_leases: read_leases::ReadLeases::default(),
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
             key_counts: Mutex::default(),
-            users: UserState::new(platform.first_users()),
-            libraries: LibraryState::new(config.workers),
-            store_progress: stores::StoreProgress::new(config.workers),
+            users: UserState::new(&node, node.platform.first_users()),
+            libraries: LibraryState::new(workers),
+            store_progress: stores::StoreProgress::new(workers),
             limits_version: AtomicU64::new(0),
-            listeners: Listeners::new(config.workers),
-            scripts: ScriptCache::new(config.workers),
-            running_scripts: (0..config.workers).map(|_| CachePadded::default()).collect(),
+            listeners: Listeners::new(workers),
+            scripts: ScriptCache::new(workers),
+            running_scripts: (0..workers).map(|_| CachePadded::default()).collect(),
             part_sent_at: AtomicU64::new(0),
-            memory: Memory::new(config.workers),
-            round_trip_nanos: AtomicU64::new(0),
-            age_offset_us: AtomicU64::new(0),
-            transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
-            eviction: Eviction::new(),
-            credits: credit::Credits::default(),
-            senders: senders::Senders::new(config.workers),
+            senders: senders::Senders::new(workers),
             store_rules: store_rules::AppliedRules::default(),
-            store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),
-            defrag: Mutex::default(),
-            indexes: search::Indexes::default(),
-            compression: compression::Compression::new(),
+            indexes: search::Indexes::new(&node, &memory.usage),
             expiry_behind_until: AtomicU64::new(0),
-            started,
+            started: node.clock.mono(),
             settings: Mutex::default(),
             hash_key: AtomicU64::new(hash_key),
-            hash_seed: AtomicU64::new(0),
             cache_leases: Arc::default(),
             tag_writes: Arc::default(),
-            wall_origin: (clock.wall().0 * 1_000_000).wrapping_sub(clock.mono().0),
-            config,
-            clock,
-            platform,
+            wall_origin,
+            transactions: transactions::SharedTransactions::new(&node),
+            memory,
+            durability,
+            cuts,
+            node,
         })
     }
 
     /// This node.
     pub fn me(&self) -> NodeId {
-        self.config.node
+        self.node.me()
     }
 
     /// The users as they are now.
@@ -294,28 +240,27 @@ impl Shared {
 
     /// The node's clock.
     pub fn clock(&self) -> &Clock {
-        &self.clock
+        &self.node.clock
     }
 
     /// The lease, for the control plane to extend.
     pub fn lease(&self) -> &Lease {
-        &self.lease
+        &self.node.lease
     }
 
     /// Statistics of all workers.
     pub fn stats(&self) -> &AllStats {
-        &self.stats
+        &self.node.stats
     }
 
     /// Sets how a worker is woken for its mail.
     pub fn set_waker(&self, worker: usize, waker: Waker) {
-        *self.mailboxes[worker].waker.write() = Some(waker);
+        self.node.set_waker(worker, waker);
     }
 
     /// The limits that this node is configured with now.
     pub fn limits(&self) -> Limits {
-        let limits = self.platform.limits();
-        if self.is_standby() { limits.of_standby() } else { limits }
+        self.node.limits()
     }
 
     /// Runs GET on the caller's thread. `None` if this node cannot answer by itself now (not the primary, no
@@ -326,11 +271,11 @@ impl Shared {
 
     /// Like [`Shared::read_now`], with the client's address for the slow log.
     pub fn read_now_for(&self, client: Option<SocketAddr>, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        let started = self.clock.mono();
-        let routing = self.routing();
-        let partition_locks = self.partition_locks();
+        let started = self.node.clock.mono();
+        let routing = self.node.routing();
+        let partition_locks = self.node.partition_locks();
         let count = routing.partitions();
-        if count == 0 || !self.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
+        if count == 0 || !self.node.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
             return None;
         }
         let partition = routing.layout().slot_map(db).partition_of(stdx::crc16::slot_of(key));
@@ -342,7 +287,7 @@ impl Shared {
         if !state.serves(primary_epoch) || is_outdated || state.dirty_counter(db, hash) > 0 {
             return None;
         }
-        let wall = self.clock.wall();
+        let wall = self.node.clock.wall();
         if state.store.due_since(db, key, hash, wall).is_some() {
             return None;
         }
@@ -352,11 +297,11 @@ impl Shared {
         });
         drop(state);
         // Read the value, then the clock, then the lease.
-        let ended = self.clock.mono();
-        if !self.may_still_serve(ended) || matches!(value, Some(None)) {
+        let ended = self.node.clock.mono();
+        if !self.node.may_still_serve(ended) || matches!(value, Some(None)) {
             return None;
         }
-        self.observe_read(
+        self.telemetry.observe_read(
             client.unwrap_or(NO_ADDRESS),
             db,
             key,
@@ -373,7 +318,7 @@ impl Shared {
 
     /// Where a key lives.
     pub fn place_in(&self, db: u8, key: &[u8]) -> Place {
-        let routing = self.routing();
+        let routing = self.node.routing();
         let partition = routing.layout().partition_of(db, key);
         let primary = routing.primary(partition);
         let name = primary.and_then(|node| routing.map.member(node)).map(|member| member.name.clone());
@@ -381,7 +326,7 @@ impl Shared {
             partition,
             primary,
             primary_name: name.unwrap_or_default(),
-            local: primary == Some(self.me()),
+            local: primary == Some(self.node.me()),
         }
     }
 
@@ -391,20 +336,20 @@ impl Shared {
             let correlation = Correlation {
                 id: correlation_id.to_owned(),
                 command: command.to_owned(),
-                from: self.config.name.clone(),
+                from: self.node.config.name.clone(),
             };
-            self.post(self.owner_of(partition), Mail::Correlation(primary, Box::new(correlation)));
+            self.node.post(self.node.owner_of(partition), Mail::Correlation(primary, Box::new(correlation)));
         }
     }
 
     /// Makes every worker retry its deferred commands (the lease or a pause has changed).
     pub fn changed(&self) {
-        (0..self.mailboxes.len()).for_each(|worker| self.post(worker, Mail::Changed));
+        self.node.changed();
     }
 
     /// Closes all links with a node. Workers dial again while it is a member.
     pub fn drop_links(&self, node: NodeId) {
-        (0..self.mailboxes.len()).for_each(|worker| self.post(worker, Mail::Forget(node)));
+        (0..self.node.config.workers).for_each(|worker| self.node.post(worker, Mail::Forget(node)));
     }
 
     /// Runs a command for a caller outside the workers.
@@ -414,8 +359,8 @@ impl Shared {
 
     /// Like [`Shared::call`], with the client's address for MONITOR and the command logs.
     pub fn call_for(&self, client: Option<SocketAddr>, worker: usize, call: Call) {
-        let posted = PostedCall { call, addr: client.unwrap_or(NO_ADDRESS), arrived: self.clock.mono() };
-        self.post(worker % self.mailboxes.len(), Mail::Call(posted));
+        let posted = PostedCall { call, addr: client.unwrap_or(NO_ADDRESS), arrived: self.node.clock.mono() };
+        self.node.post(worker % self.node.config.workers, Mail::Call(posted));
     }
 
     /// The command names and databases that this node offers.
@@ -431,64 +376,18 @@ impl Shared {
             by_worker.entry(outgoing.to.worker).or_default().push(outgoing);
         }
         for (worker, outgoing) in by_worker {
-            self.post(usize::from(worker), Mail::Publish(outgoing));
+            self.node.post(usize::from(worker), Mail::Publish(outgoing));
         }
-    }
-
-    /// The seed of key hashes.
-    #[inline]
-    pub(crate) fn hash_seed(&self) -> u64 {
-        self.hash_seed.load(Ordering::Relaxed)
-    }
-
-    /// The hash of a key as the partitions compute it.
-    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
-        stdx::hash::hash64(self.hash_seed.load(Ordering::Relaxed), key)
-    }
-
-    /// The worker that replicates a partition.
-    pub(crate) fn owner_of(&self, partition: PartitionId) -> usize {
-        usize::from(partition.0) % self.mailboxes.len()
-    }
-
-    pub(crate) fn post(&self, worker: usize, mail: Mail) {
-        let mailbox = &self.mailboxes[worker];
-        mailbox.mail.lock().push(mail);
-        if !mailbox.awake.swap(true, Ordering::AcqRel)
-            && let Some(waker) = &*mailbox.waker.read()
-        {
-            waker();
-        }
-    }
-
-    /// A worker begins a turn.
-    #[inline]
-    pub(crate) fn turn_begun(&self, worker: usize, now: Mono) {
-        self.mailboxes[worker].turn_at.store(now.0, Ordering::Relaxed);
     }
 
     /// How long a worker has been in its current turn; an idle one starts several per second.
     pub fn turn_time(&self, worker: usize, now: Mono) -> Duration {
-        match self.mailboxes[worker].turn_at.load(Ordering::Relaxed) {
-            0 => Duration::ZERO,
-            begun => now.since(Mono(begun)),
-        }
+        self.node.turn_time(worker, now)
     }
 
     /// The longest [`Shared::turn_time`] of all workers.
     pub fn longest_turn(&self, now: Mono) -> Duration {
-        (0..self.mailboxes.len()).map(|worker| self.turn_time(worker, now)).max().unwrap_or_default()
-    }
-
-    pub(crate) fn take_mail(&self, worker: usize) -> Vec<Mail> {
-        let mailbox = &self.mailboxes[worker];
-        mailbox.awake.store(false, Ordering::Release);
-        // The buffer stays: freeing what another thread allocated writes to that thread's heap.
-        let mut waiting = mailbox.mail.lock();
-        let mut mail = Vec::new();
-        mail.append(&mut waiting);
-        waiting.shrink_to(MAIL_KEPT_MAX);
-        mail
+        self.node.longest_turn(now)
     }
 
     pub(crate) fn fold_primaries<T>(
@@ -496,25 +395,20 @@ impl Shared {
         start: T,
         mut add: impl FnMut(T, &mut crate::partition::State) -> T,
     ) -> T {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         partition_locks.iter().fold(start, |total, handle| {
             let mut state = handle.state.lock();
             if matches!(state.role, Role::Primary(_)) { add(total, &mut state) } else { total }
         })
     }
 
-    /// Tells the workers that replies need not wait any longer.
-    pub(crate) fn release(&self, released: Vec<ReplyTo>, by: ReleasedBy) {
-        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
-        for reply_to in released {
-            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released(by)));
-        }
-        for (worker, deliveries) in mail.into_iter().enumerate().filter(|(_, mail)| !mail.is_empty()) {
-            self.post(worker, Mail::Deliver(deliveries));
-        }
+    /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
+    pub fn may_serve(&self, now: Mono) -> bool {
+        self.node.may_serve(now)
     }
 
-    pub(crate) fn count(&self, worker: usize, counter: Counter, by: u64) {
-        self.stats.of(worker).add(counter, by);
+    /// The map applied last.
+    pub fn map(&self) -> Arc<ClusterMap> {
+        self.node.map()
     }
 }

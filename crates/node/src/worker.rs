@@ -61,7 +61,7 @@ use self::driver::messages_at_risk::review_messages_at_risk;
 use self::driver::pipes::{flush_pipes, serve_pipe};
 use self::driver::settle;
 use self::env::Env;
-use self::eviction::Eviction;
+use self::eviction::LimitEnforcer;
 use self::execute::LocalRunner;
 use self::fan_out::FanOuts;
 use self::fast_path::{BatchBuffers, FastPath};
@@ -88,6 +88,7 @@ use crate::base::Counter;
 use crate::base::cut_clock::CUT_PERIOD;
 use crate::shared::memory::LONG_TRANSACTION;
 use crate::shared::{Mail, Shared};
+use crate::worker::cron::accesses::AccessPass;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -140,7 +141,8 @@ pub struct Worker {
     blocking: BlockedCommands,
     scripts: ScriptRuns,
     notify: Notifications,
-    eviction: Eviction,
+    enforcer: LimitEnforcer,
+    accesses: AccessPass,
     cron: Cron,
     timers: Timers,
     backups: Backups,
@@ -152,11 +154,11 @@ pub struct Worker {
 impl Worker {
     /// The worker number `index` of a node.
     pub fn new(index: usize, shared: Arc<Shared>) -> Worker {
-        let now = shared.clock.mono();
-        shared.set_memory_limits(&shared.platform.limits());
+        let now = shared.node.clock.mono();
+        shared.memory.set_limits(&shared.node.platform.limits());
         let env = Env::new(index, Arc::clone(&shared), now);
         let started = mix64(shared.wall_origin) ^ shared.started.0;
-        let id = mix64(mix64(mix64(shared.me().0) ^ index as u64) ^ started);
+        let id = mix64(mix64(mix64(shared.node.me().0) ^ index as u64) ^ started);
         Worker {
             queues: Queues::default(),
             clients: Clients::default(),
@@ -169,7 +171,8 @@ impl Worker {
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
             notify: Notifications::default(),
-            eviction: Eviction::default(),
+            enforcer: LimitEnforcer::default(),
+            accesses: AccessPass::default(),
             cron: Cron::default(),
             timers: Timers::default(),
 
@@ -183,18 +186,18 @@ impl Worker {
 
     /// Starts a turn: reads the clocks and picks up a newer cluster map.
     pub fn begin_turn(&mut self) {
-        self.env.now = self.env.shared.clock.mono();
+        self.env.now = self.env.node.clock.mono();
         self.env.turn_began = self.env.now;
-        self.env.wall = self.env.shared.clock.wall();
-        self.env.shared.memory.data.clock.tick(self.env.now, self.env.wall);
-        self.env.shared.turn_begun(self.env.index, self.env.now);
+        self.env.wall = self.env.node.clock.wall();
+        self.env.memory.usage.data.clock.tick(self.env.now, self.env.wall);
+        self.env.node.turn_begun(self.env.index, self.env.now);
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
             self.peers.send_settings(&self.env, &mut self.queues);
         }
         self.refresh_routing();
-        if self.env.is_pressed {
+        if self.env.is_over_budget {
             self.env.refresh_pressure();
         }
     }
@@ -220,11 +223,11 @@ impl Worker {
         if !self.feeds.is_empty() {
             feed::advance_feeds(self);
         }
-        if self.env.shared.store_limits.exist() {
-            self.eviction.keep_store_limits(&self.env, &mut self.queues);
+        if self.env.memory.store_limits.exist() {
+            self.enforcer.keep_store_limits(&self.env, &mut self.queues);
         }
-        if self.eviction.has_grown {
-            self.eviction.has_grown = false;
+        if self.enforcer.has_grown {
+            self.enforcer.has_grown = false;
             self.peers.report_growth(&self.env, &mut self.queues);
         }
         if self.peers.ids.reply_bytes > KEPT_REPLY_BYTES_MAX {
@@ -235,7 +238,7 @@ impl Worker {
         settle(self);
         replicate(&mut self.peers, &self.env, &mut self.queues, &mut self.notify, false);
         // Behind the records, so that the answer comes with their acknowledgement.
-        if self.env.shared.lacks_credit() && self.env.shared.credits.have_run_out() {
+        if self.env.memory.credits.are_low() && self.env.memory.credits.have_run_out() {
             self.peers.ask_for_credit(&self.env, &mut self.queues);
         }
         self.notifier().spread_changes();
@@ -286,10 +289,10 @@ impl Worker {
         } else {
             timeout_at.min(attach_at)
         };
-        let next = if self.eviction.has_work(&self.env) { next.min(self.env.now) } else { next };
+        let next = if self.enforcer.has_work(&self.env) { next.min(self.env.now) } else { next };
         let next = self.feeds.next_tick(self.env.now, self.queues.searches.next_tick(self.env.now, next));
         let closes_cuts =
-            self.env.index == 0 && self.env.shared.memory.data.marks_cuts.load(Ordering::Relaxed);
+            self.env.index == 0 && self.env.memory.usage.data.marks_cuts.load(Ordering::Relaxed);
         let next = self.peers.next_tick(if closes_cuts { next.min(self.timers.cut_at) } else { next });
         self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
@@ -316,10 +319,10 @@ impl Worker {
             self.env.refresh_limits();
             self.peers.send_settings(&self.env, &mut self.queues);
             self.peers.send_to_primaries(&mut self.queues, true);
-            self.env.shared.digest_evictions();
+            self.env.memory.eviction.digest();
             self.maintain_memory();
             if self.env.index == 0 {
-                self.env.shared.time_out_hot_key_tracking(self.env.now);
+                self.env.shared.telemetry.time_out_hot_key_tracking(self.env.now);
             }
             time_out_forwards(self);
             if self.env.routing.partitions() == 0 || self.env.is_configuring {
@@ -342,7 +345,7 @@ impl Worker {
         if self.env.now >= self.timers.idle_at {
             self.timers.idle_at = self.env.now + IDLE_PERIOD;
             if self.env.index == 0 {
-                self.env.shared.renew_idle_evictors(self.env.now);
+                self.env.memory.eviction.renew_idle_evictors(self.env.now);
                 self.sender().back_up_scripts();
             }
             maintain_watches(self);
@@ -361,9 +364,9 @@ impl Worker {
             attach_peers(&mut self.peers, &self.env, &mut self.queues, &mut self.notify);
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
-        self.eviction.tick(&self.env, &mut self.queues);
+        self.enforcer.tick(&self.env, &mut self.queues);
         self.queues.should_retry |=
-            self.queues.searches.advance(self.env.now, self.env.shared.config.forward_timeout);
+            self.queues.searches.advance(self.env.now, self.env.node.config.forward_timeout);
         self.end_turn();
     }
 
@@ -386,20 +389,16 @@ impl Worker {
         self.survey_buffers();
         let env = &self.env;
         if env.index == 0 {
-            env.shared.trim_backlogs(env.now >= self.timers.idle_at, env.now);
-            env.shared.limit_backups(env.limits.memory_bytes_max, env.now);
-            if env.limits.has_budget() || env.now >= self.timers.idle_at {
-                env.shared.survey_memory(env.now);
-            }
-            env.shared.survey_victims(&env.routing, &env.limits, env.now);
-            if !env.routing.is_primary_of_any() && !stdx::planted("keep-the-evictor-through-a-hang") {
-                // Its clock would stand still, and take all keys of its next partitions for equally new.
-                env.shared.renew_idle_evictors(env.now);
-            }
+            let is_thorough = env.now >= self.timers.idle_at;
+            env.shared.followers.trim_backlogs(is_thorough, env.now);
+            env.shared
+                .backups
+                .maintain(env.limits.memory_bytes_max, env.now, || env.shared.drop_unwanted_now());
+            env.memory.maintain(&env.routing, &env.limits, is_thorough, env.now);
             self.peers.ask_for_credit(env, &mut self.queues);
         }
-        self.cron.send_accesses(env, &mut self.peers, &mut self.queues);
-        self.eviction.make_room(env, &mut self.queues, Duration::ZERO);
+        self.accesses.step(env, &mut self.peers, &mut self.queues);
+        self.enforcer.make_room(env, &mut self.queues, Duration::ZERO);
     }
 
     fn maintain_completions(&mut self) {
@@ -419,7 +418,7 @@ impl Worker {
     /// Handles messages from other threads.
     pub fn receive_mail(&mut self) {
         self.begin_turn();
-        let all = self.env.shared.take_mail(self.env.index);
+        let all = self.env.node.take_mail(self.env.index);
         self.env.stat(Counter::WakeUps, u64::from(!all.is_empty()));
         for mail in all {
             match mail {
@@ -459,12 +458,12 @@ impl Worker {
                 Mail::Resume(key) => self.queues.ready.push(key),
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
                 Mail::RetryDeferred => self.queues.should_retry = true,
-                Mail::PurgeMemory => self.env.shared.platform.purge_memory(),
+                Mail::PurgeMemory => self.env.node.platform.purge_memory(),
                 Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
                 Mail::Unblock(key, how) => unblock(self, key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.eviction.forget_down(&self.env),
+                Mail::TakeCopies => self.enforcer.forget_down(&self.env),
                 Mail::Call(call) => run_call(self, call),
                 Mail::Pipe(channel) => serve_pipe(self, &channel),
                 Mail::Agreed(answered) => take_agreement(self, *answered),
@@ -481,12 +480,12 @@ impl Worker {
     }
 
     fn refresh_routing(&mut self) {
-        if self.env.shared.topology.routing_version() != self.env.routing.version().0 {
-            let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
-            self.env.partition_locks = self.env.shared.partition_locks();
+        if self.env.node.topology.routing_version() != self.env.routing.version().0 {
+            let before = std::mem::replace(&mut self.env.routing, self.env.node.routing());
+            self.env.partition_locks = self.env.node.partition_locks();
             self.notifier().invalidate_moved(&before);
             report_lost_events(&self.env, &before);
-            self.eviction.note_down(&self.env, &before.map);
+            self.enforcer.note_down(&self.env, &before.map);
             follow_stores(self, &before);
             follow_site(self, &before);
         }
@@ -514,16 +513,13 @@ impl Worker {
         bytes += self.deferred.iter().map(|deferred| deferred.message.payload_bytes().len()).sum::<usize>();
         let runners = self.scripts.engine().as_deref().into_iter().chain(self.transactions.idle_runners());
         self.env
-            .shared
             .memory
+            .usage
             .of_worker(self.env.index)
             .note_interpreters(runners.map(crate::execute::Runner::engine));
         let is_unknown =
             !self.backups.is_empty() || self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
-        self.env
-            .shared
-            .memory
-            .note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });
+        self.env.memory.usage.note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });
     }
 
     #[inline(always)]
@@ -540,8 +536,8 @@ impl Worker {
 
     #[inline(always)]
     fn local(&mut self) -> LocalRunner<'_> {
-        let Self { env, queues, notify, scripts, eviction, .. } = self;
-        LocalRunner { env, queues, notify, scripts, eviction }
+        let Self { env, queues, notify, scripts, enforcer, .. } = self;
+        LocalRunner { env, queues, notify, scripts, enforcer }
     }
 
     #[inline(always)]
@@ -557,7 +553,7 @@ impl Worker {
             blocking,
             notify,
             scripts,
-            eviction,
+            enforcer,
             ..
         } = self;
         TransactionRunner {
@@ -571,13 +567,13 @@ impl Worker {
             blocking,
             notify,
             scripts,
-            eviction,
+            enforcer,
         }
     }
 
     #[inline(always)]
     fn fast_path(&mut self) -> FastPath<'_> {
-        let Self { buffers, env, queues, peers, eviction, .. } = self;
-        FastPath { buffers, env, queues, peers, eviction }
+        let Self { buffers, env, queues, peers, enforcer, .. } = self;
+        FastPath { buffers, env, queues, peers, enforcer }
     }
 }

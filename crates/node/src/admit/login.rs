@@ -8,17 +8,17 @@ const UNKNOWN_YET: &str = "LOADING this node does not know the users of its clus
 
 /// Holds back an AUTH or HELLO that the node's own configuration would refuse.
 #[cold]
-pub(super) fn check_early(node: NodeView<'_>, command: &Command, args: Args<'_>) -> Result<(), NotAdmitted> {
+pub(super) fn check_early(view: NodeView<'_>, command: &Command, args: Args<'_>) -> Result<(), NotAdmitted> {
     let mut options =
-        (0..args.len()).filter(|_| command.flags.has(Flags::NO_AUTH) && node.routing.partitions() == 0);
+        (0..args.len()).filter(|_| command.flags.has(Flags::NO_AUTH) && view.routing.partitions() == 0);
     let (name, password) = match options.find(|at| args.is(*at, "auth")).map(|at| args.tail(at + 1)) {
         Some(&[password]) => (&b"default"[..], password),
         Some(&[name, password, ..]) => (name, password),
         _ => return Ok(()),
     };
-    match node.shared.users.users().get(name) {
+    match view.shared.users.users().get(name) {
         Some(user) if user.admits(password) => Ok(()),
-        _ if node.now.since(node.shared.started) < node.shared.config.forward_timeout => {
+        _ if view.now.since(view.shared.started) < view.shared.node.config.forward_timeout => {
             Err(NotAdmitted::Wait)
         }
         Some(_) => Ok(()),

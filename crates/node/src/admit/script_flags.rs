@@ -10,23 +10,23 @@ pub(crate) fn may_write(command: &Command) -> bool {
 }
 
 /// Whether the script or function of a command has the `no-writes` flag.
-pub(crate) fn declares_no_writes(node: NodeView<'_>, command: &Command, args: Args<'_>) -> bool {
-    declared_flags(node, command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
+pub(crate) fn declares_no_writes(view: NodeView<'_>, command: &Command, args: Args<'_>) -> bool {
+    declared_flags(view, command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
 }
 
 /// Whether it declares flags, and `no-writes` is not among them.
-pub(crate) fn declares_writes(node: NodeView<'_>, command: &Command, args: Args<'_>) -> bool {
+pub(crate) fn declares_writes(view: NodeView<'_>, command: &Command, args: Args<'_>) -> bool {
     may_write(command)
-        && declared_flags(node, command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
+        && declared_flags(view, command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
 }
 
-fn declared_flags(node: NodeView<'_>, command: &Command, args: Args<'_>) -> Option<Flags> {
+fn declared_flags(view: NodeView<'_>, command: &Command, args: Args<'_>) -> Option<Flags> {
     let (Run::Script(scripted), Some(arg)) = (command.run, args.get(1)) else { return None };
-    let worker = usize::from(node.worker);
+    let worker = usize::from(view.worker);
     if scripted.is_function() {
-        node.shared.libraries.of(worker).function(arg).map(|(_, function)| function.flags)
+        view.shared.libraries.of(worker).function(arg).map(|(_, function)| function.flags)
     } else if scripted.is_by_digest() {
-        node.shared.scripts.get(worker, arg)?.flags()
+        view.shared.scripts.get(worker, arg)?.flags()
     } else {
         Script::new(arg).ok().and_then(|script| script.flags())
     }

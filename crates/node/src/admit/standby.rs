@@ -10,12 +10,12 @@ use commands::{Args, Command, ConnectionOp, Flags, Run};
 
 #[cold]
 pub(super) fn check(
-    node: NodeView<'_>,
+    view: NodeView<'_>,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
 ) -> Result<(), NotAdmitted> {
-    let site = &node.routing.site;
+    let site = &view.routing.site;
     let queue = source.queue_run_by(command).unwrap_or_default();
     let has = |flag| command.flags.has(flag) || queue.iter().any(|it| it.command.flags.has(flag));
     let needs_data = !queue.is_empty()
@@ -26,17 +26,17 @@ pub(super) fn check(
     let may_write = match source.entrance {
         Entrance::Peer => true,
         Entrance::Connection(client) if client.session.is_loader => {
-            node.shared.is_loading() || is_current_link(node.shared, site, client.session)
+            view.shared.is_loading() || is_current_link(view.shared, site, client.session)
         }
-        Entrance::Script { .. } => !node.shared.is_standby(),
+        Entrance::Script { .. } => !view.shared.node.is_standby(),
         _ if site.is_promoting && (needs_data || command.name == "role") => return Err(NotAdmitted::Wait),
-        _ if (site.switch.is_some() || node.shared.may_be_replaced())
-            && (changes_stores || pause::writes(node, source, command, args)) =>
+        _ if (site.switch.is_some() || view.shared.may_be_replaced())
+            && (changes_stores || pause::writes(view, source, command, args)) =>
         {
             return Err(NotAdmitted::Wait);
         }
         _ if site.is_syncing && needs_data && !has(Flags::WRITE) => return reject(LOADING),
-        _ => !node.shared.is_standby() && site.source.is_none(),
+        _ => !view.shared.node.is_standby() && site.source.is_none(),
     };
     if (has(Flags::WRITE) || changes_stores) && !may_write { reject(READ_ONLY) } else { Ok(()) }
 }

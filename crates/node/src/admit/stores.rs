@@ -12,19 +12,19 @@ const UNKNOWN_YET: &str = "LOADING this node does not know the stores of its clu
 
 /// Whether a command should wait for names of stores that are about to be known.
 #[inline(always)]
-pub(super) fn are_awaited(node: NodeView<'_>, client: Client<'_>, command: &Command, args: Args<'_>) -> bool {
+pub(super) fn are_awaited(view: NodeView<'_>, client: Client<'_>, command: &Command, args: Args<'_>) -> bool {
     if client.knows_stores {
         // Another node may have answered STORE CREATE already.
-        let next = node.routing.map.closed_database().and_then(|closed| closed.next.as_ref());
+        let next = view.routing.map.closed_database().and_then(|closed| closed.next.as_ref());
         return next.is_some_and(|next| {
             command.has(Properties::NEEDS_STORES)
                 || selected_name(command, args) == Some(next.name.as_bytes())
-        }) && !node.shared.serving.is_cut_off();
+        }) && !view.shared.node.serving.is_cut_off();
     }
     // A number that is out of range may be that of a store.
     let selects_unknown = command.has(Properties::SELECTS_DB) && args.at(1).starts_with(b"-");
     (selects_unknown || needs_names(client, command, args))
-        && node.now.since(node.shared.started) < node.shared.config.forward_timeout
+        && view.now.since(view.shared.started) < view.shared.node.config.forward_timeout
 }
 
 /// Why a command cannot run in `db` for want of a store.

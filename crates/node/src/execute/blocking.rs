@@ -32,7 +32,7 @@ impl Executor<'_> {
             return Ok(true);
         }
         let mut client = client.clone();
-        client.queued_at = self.shared.clock.mono();
+        client.queued_at = self.shared.node.clock.mono();
         client.moves = command.key_positions(args).count() > command.awaited().key_positions(args).count();
         self.each_key(command, args, &mut states, |executor, state, place, key| {
             state.blocked.add(place, key, client.clone());
@@ -54,7 +54,7 @@ impl Executor<'_> {
     ) -> Result<Polled, Refusal> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
-        self.now = self.shared.clock.mono();
+        self.now = self.shared.node.clock.mono();
         self.admit(routes, &states)?;
         let mut polled = Polled { findings: Vec::new(), queued_for: Some(Duration::MAX) };
         self.each_key(command, args, &mut states, |executor, state, place, key| {

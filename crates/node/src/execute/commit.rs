@@ -31,7 +31,7 @@ impl Executor<'_> {
                 self.await_commit(state, counter, &mut executed);
             }
         }
-        self.shared.events.note(self.events);
+        self.shared.node.events.note(self.events);
         executed
     }
 
@@ -88,10 +88,10 @@ impl Executor<'_> {
     pub(crate) fn finish(&mut self, locked: Locked<'_>, mut executed: Executed) -> Executed {
         drop(locked);
         while let Some(garbage) = executed.garbage.pop() {
-            self.shared.free(garbage);
+            self.shared.node.free(garbage);
         }
-        let after = self.shared.clock.mono();
-        executed.lease_lost |= !self.shared.may_still_serve(after);
+        let after = self.shared.node.clock.mono();
+        executed.lease_lost |= !self.shared.node.may_still_serve(after);
         self.now = after;
         executed
     }

@@ -58,7 +58,7 @@ impl Executor<'_> {
     ) {
         // Nothing changes during CLIENT PAUSE, and the source of a standby may yet extend the TTL.
         if self.shared.is_paused()
-            || self.shared.shortcuts.concern_site()
+            || self.shared.node.shortcuts.concern_site()
             || planted("keep-a-key-that-was-seen-expired")
         {
             return;
@@ -69,9 +69,9 @@ impl Executor<'_> {
         // In a record of its own, it leaves a read a read: one that can be repeated after a failure.
         if is_alone && state.conclude(self.now).is_some() {
             self.queue_replication(id, state);
-            self.shared.free(state.store.take_garbage());
+            self.shared.node.free(state.store.take_garbage());
             state.wake_blocked(wall, self.woken);
-            self.shared.events.note(self.events);
+            self.shared.node.events.note(self.events);
         }
     }
 }

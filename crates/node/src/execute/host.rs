@@ -104,7 +104,7 @@ impl NodeHost<'_> {
         if let Some(held) = &self.held {
             return held.borrow_mut().visit(id, &mut look);
         }
-        if let Some(handle) = self.shared.partition_locks().get(id) {
+        if let Some(handle) = self.shared.node.partition_locks().get(id) {
             look(&mut handle.state.lock());
         }
     }
@@ -124,7 +124,7 @@ impl NodeHost<'_> {
 
     pub(crate) fn figures(&self) -> Totals {
         let mut figures = Totals::default();
-        for id in 0..self.shared.partition_locks().len() {
+        for id in 0..self.shared.node.partition_locks().len() {
             self.with_state(PartitionId(id), |state| figures.add(state));
         }
         figures
@@ -133,16 +133,16 @@ impl NodeHost<'_> {
     /// Visits the keys of database 0 in a slot's partition, with their slots, until `visit` returns false.
     fn scan_partition_of(&self, slot: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> bool) {
         const SCAN_STEP: usize = 256;
-        let partitions = self.shared.partition_locks().len();
+        let partitions = self.shared.node.partition_locks().len();
         if partitions == 0 {
             return;
         }
-        let partition = self.shared.routing().layout().partition_of_slot(0, slot);
+        let partition = self.shared.node.routing().layout().partition_of_slot(0, slot);
         let mut cursor = 0;
         let mut more = true;
-        let now = self.shared.clock.wall();
+        let now = self.shared.node.clock.wall();
         while more {
-            let is_ours = self.shared.map().role_of(self.shared.me(), partition) != MapRole::None;
+            let is_ours = self.shared.node.map().role_of(self.shared.node.me(), partition) != MapRole::None;
             more = false;
             self.with_state(partition, |state| {
                 if !is_ours || matches!(state.role, Role::None) {
@@ -185,6 +185,7 @@ impl NodeHost<'_> {
                 Err(reason) => reply.error(&format!("ERR {reason}")),
             }
             shared
+                .node
                 .post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, Delivery::Bytes(bytes))]));
         }))
     }
@@ -204,15 +205,15 @@ impl Host for NodeHost<'_> {
     }
 
     fn wall(&self) -> Wall {
-        self.shared.clock.wall()
+        self.shared.node.clock.wall()
     }
 
     fn wall_us(&self) -> u64 {
-        self.script_time_us.unwrap_or_else(|| self.shared.clock.wall_us())
+        self.script_time_us.unwrap_or_else(|| self.shared.node.clock.wall_us())
     }
 
     fn mono(&self) -> Mono {
-        self.shared.clock.mono()
+        self.shared.node.clock.mono()
     }
 
     fn users(&self) -> Arc<Users> {
@@ -220,24 +221,24 @@ impl Host for NodeHost<'_> {
     }
 
     fn all_channels_by_default(&self) -> bool {
-        self.shared.platform.all_channels_by_default()
+        self.shared.node.platform.all_channels_by_default()
     }
 
     fn users_file(&self) -> Option<String> {
-        self.shared.platform.users_file()
+        self.shared.node.platform.users_file()
     }
 
     fn read_users(&self) -> Result<Vec<u8>, String> {
-        self.shared.platform.read_users()
+        self.shared.node.platform.read_users()
     }
 
     fn save_users(&mut self, text: &[u8]) -> Result<(), String> {
-        self.shared.platform.save_users(text)
+        self.shared.node.platform.save_users(text)
     }
 
     fn refused(&mut self, refused: Refused) {
-        self.shared.count(usize::from(self.worker), denied(refused.reason), 1);
-        self.shared.note_refused(refused);
+        self.shared.node.count(usize::from(self.worker), denied(refused.reason), 1);
+        self.shared.users.note_refused(refused);
     }
 
     fn acl_log(&mut self, with: &mut dyn FnMut(&mut AclLog)) {
@@ -246,7 +247,7 @@ impl Host for NodeHost<'_> {
 
     fn cluster_enabled(&self) -> bool {
         // Clients see a standalone server unless redirects are on; CLUSTER SLOTS works either way.
-        self.is_shard || self.shared.platform.limits().redirects
+        self.is_shard || self.shared.node.platform.limits().redirects
     }
 
     fn config(&self) -> Vec<(String, String)> {
@@ -262,11 +263,11 @@ impl Host for NodeHost<'_> {
     }
 
     fn config_rewrite(&mut self) -> Result<(), String> {
-        self.shared.platform.config_rewrite()
+        self.shared.node.platform.config_rewrite()
     }
 
     fn reset_statistics(&mut self) {
-        self.shared.stats.reset();
+        self.shared.node.stats.reset();
         self.shared.cache_leases.reset();
     }
 
@@ -299,17 +300,17 @@ impl Host for NodeHost<'_> {
     }
 
     fn command_stats(&self) -> Vec<CommandStats> {
-        self.shared.stats.commands()
+        self.shared.node.stats.commands()
     }
 
     fn error_stats(&self) -> Vec<(String, u64)> {
-        self.shared.stats.errors()
+        self.shared.node.stats.errors()
     }
 
     fn ask_nodes(&mut self, question: Question<'_>) -> Asked {
         if let Some(answers) = self.answers.take() {
             Asked::Answered(answers)
-        } else if self.connection.is_some() && self.shared.routing().has_partners() {
+        } else if self.connection.is_some() && self.shared.node.routing().has_partners() {
             self.query = Some(question.into());
             Asked::Pending
         } else {
@@ -339,7 +340,7 @@ impl Host for NodeHost<'_> {
             self.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
             Some((worker, connection)) => {
-                self.shared.post(usize::from(worker), Mail::Kill(connection));
+                self.shared.node.post(usize::from(worker), Mail::Kill(connection));
                 true
             }
             None => false,
@@ -360,7 +361,7 @@ impl Host for NodeHost<'_> {
         let Some((worker, connection)) = place else { return false };
         let is_blocked = self.shared.clients.blocked.lock().contains(&(worker, connection));
         if is_blocked {
-            self.shared.post(usize::from(worker), Mail::Unblock(connection, how));
+            self.shared.node.post(usize::from(worker), Mail::Unblock(connection, how));
         }
         is_blocked
     }
@@ -421,7 +422,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn running_script(&self) -> Option<RunningScript> {
-        let now = self.shared.clock.mono();
+        let now = self.shared.node.clock.mono();
         self.shared.running_scripts.iter().filter_map(|it| it.running(now)).max_by_key(|it| it.duration)
     }
 
@@ -431,13 +432,14 @@ impl Host for NodeHost<'_> {
 
     fn load_library(&self, code: &[u8], replaces: bool) -> Result<LibraryText, String> {
         let current = self.current_libraries();
-        let loaded = libraries::load(&current, code, replaces, &self.shared.clock);
+        let loaded = libraries::load(&current, code, replaces, &self.shared.node.clock);
         loaded.map(|library| (library.name().to_vec(), library.to_text())).map_err(text_of)
     }
 
     fn restore_libraries(&self, codes: &[Vec<u8>], policy: Restore) -> Result<Vec<LibraryText>, String> {
         let current = self.current_libraries();
-        let restored = libraries::restore(&current, codes, policy, &self.shared.clock).map_err(text_of)?;
+        let restored =
+            libraries::restore(&current, codes, policy, &self.shared.node.clock).map_err(text_of)?;
         Ok(restored.iter().map(|library| (library.name().to_vec(), library.to_text())).collect())
     }
 
@@ -453,27 +455,27 @@ impl Host for NodeHost<'_> {
     }
 
     fn replace_hot_key_tracking(&mut self, options: Option<tracking::Options>) -> bool {
-        self.shared.replace_hot_key_tracking(options)
+        self.shared.telemetry.replace_hot_key_tracking(options)
     }
 
     fn stop_hot_key_tracking(&mut self) -> bool {
-        self.shared.stop_hot_key_tracking()
+        self.shared.telemetry.stop_hot_key_tracking()
     }
 
     fn hot_key_report(&self) -> Option<tracking::Report> {
-        self.shared.hot_key_report()
+        self.shared.telemetry.hot_key_report()
     }
 
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        self.shared.hot_keys(count)
+        self.shared.telemetry.hot_keys(count)
     }
 
     fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        self.shared.big_keys(count)
+        self.shared.telemetry.big_keys(count)
     }
 
     fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        self.shared.big_prefixes(count)
+        self.shared.telemetry.big_prefixes(count)
     }
 
     fn command_log_len(&self, log: CommandLog) -> usize {
@@ -507,7 +509,7 @@ impl Host for NodeHost<'_> {
 
     fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64> {
         let mut counts = vec![0; slots.len()];
-        let routing = self.shared.routing();
+        let routing = self.shared.node.routing();
         let partition_of = |slot: &Slot| routing.layout().partition_of_slot(0, *slot);
         for together in slots.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             self.scan_partition_of(together[0], &mut |slot, _| {
@@ -534,38 +536,39 @@ impl Host for NodeHost<'_> {
     fn save(&mut self, wait: bool) -> Result<(), SaveError> {
         let ended = if wait { self.answer_later() } else { None };
         let is_late = ended.is_some();
-        self.shared.platform.save(ended)?;
+        self.shared.node.platform.save(ended)?;
         self.is_late = is_late;
         Ok(())
     }
 
     fn cancel_save(&mut self) -> bool {
-        self.shared.platform.cancel_save()
+        self.shared.node.platform.cancel_save()
     }
 
     fn shutdown(&mut self, mode: ShutdownMode) {
         let asker = self.answer_later();
         self.is_late = asker.is_some();
-        self.shared.platform.shutdown(mode, asker);
+        self.shared.node.platform.shutdown(mode, asker);
     }
 
     fn abort_shutdown(&mut self) -> bool {
-        self.shared.platform.abort_shutdown()
+        self.shared.node.platform.abort_shutdown()
     }
 
     fn purge_memory(&mut self) {
-        self.shared.platform.purge_memory();
+        self.shared.node.platform.purge_memory();
         // A thread cannot reach the free pages of another.
-        let others = (0..self.shared.config.workers).filter(|worker| *worker != usize::from(self.worker));
-        others.for_each(|worker| self.shared.post(worker, Mail::PurgeMemory));
+        let others =
+            (0..self.shared.node.config.workers).filter(|worker| *worker != usize::from(self.worker));
+        others.for_each(|worker| self.shared.node.post(worker, Mail::PurgeMemory));
     }
 
     fn memory_report(&self) -> Option<String> {
-        self.shared.platform.memory_report()
+        self.shared.node.platform.memory_report()
     }
 
     fn stand_still(&mut self, time: Duration) {
-        self.shared.platform.stand_still(time);
+        self.shared.node.platform.stand_still(time);
     }
 }
 

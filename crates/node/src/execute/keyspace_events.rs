@@ -12,7 +12,7 @@ use protocol::Reply;
 impl Executor<'_> {
     /// Has a command collect the events of its misses, if they are published.
     pub(super) fn ask_for_misses(&self, lookups: &mut Lookups) {
-        if self.notes_events && self.shared.events.enabled().tells_misses() {
+        if self.notes_events && self.shared.node.events.enabled().tells_misses() {
             lookups.events = Some(Vec::new());
         }
     }
@@ -55,7 +55,7 @@ impl Executor<'_> {
         );
         self.ask_for_misses(context.lookups());
         let origin = self.origin.unwrap_or(command);
-        let before = Before::of(command, args, context, self.shared.events.enabled());
+        let before = Before::of(command, args, context, self.shared.node.events.enabled());
         let mut events = Vec::new();
         let start = reply.len();
         context.noting_effects(

@@ -194,7 +194,7 @@ impl Executor<'_> {
         let participants = argv.next().ok_or(UNAVAILABLE)?;
         let operations = argv.bytes;
         let reply_to = self.reply_to;
-        self.now = self.shared.clock.mono();
+        self.now = self.shared.node.clock.mono();
         while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
             let mut argv = ArgvIter { bytes: rest };
             let (operation, arguments) = Operation::decode(&mut argv).ok_or(UNAVAILABLE)?;
@@ -205,7 +205,7 @@ impl Executor<'_> {
             self.counts_lookups = !operation.is_uncounted;
             let started = self.now;
             let ran = self.operation(step, operation, &arguments);
-            self.now = self.shared.clock.mono();
+            self.now = self.shared.node.clock.mono();
             (self.reply_to, self.counts_lookups) = (reply_to, true);
             if let Err(stop) = ran {
                 // An operation that waits runs again from its start.
@@ -296,8 +296,8 @@ impl Executor<'_> {
         self.counts_lookups =
             (self.counts_lookups || step.is_write) && !has_copies && !step.header.is_counted;
         if step.is_write
-            && self.shared.store_limits.exist()
-            && self.shared.store_verdict(self.db) == Verdict::Wait
+            && self.shared.memory.store_limits.exist()
+            && self.shared.memory.store_limits.verdict(self.db) == Verdict::Wait
         {
             return Err(Stop::Wait(None));
         }
@@ -408,7 +408,7 @@ impl Executor<'_> {
     }
 
     fn lock_of(&self, key: &[u8]) -> Lock {
-        let (slot, hash) = stdx::key::slot_and_hash(self.shared.hash_seed(), key);
+        let (slot, hash) = stdx::key::slot_and_hash(self.shared.node.hash_seed(), key);
         (self.layout.partition_of_slot(self.db, slot), hash)
     }
 
@@ -494,22 +494,22 @@ impl Executor<'_> {
         self.with_locks(step, &locks, Mode::Shared, |_, _, _| {})?;
         let id = step.header.id;
         let partitions = locks.iter().map(|it| it.lock.0).collect();
-        let keys = self.shared.begin_checkpoints(backup, id, partitions, self.now, self.wall);
+        let keys = self.shared.backups.begin_checkpoints(backup, id, partitions, self.now, self.wall);
         let (wishes, mut cuts) = (crate::wire::backup::Wishes::of(backup), Vec::new());
         if let Some(follower) = wishes.follower {
             // No write comes between, so the checkpoints hold exactly this cut.
-            let cut = self.shared.present_cut();
-            self.shared.keep_changes_for(follower, cut);
-            let bytes_max = self.shared.backlog_bytes_max();
+            let cut = self.shared.cuts.present();
+            self.shared.followers.keep_changes_for(follower, cut);
+            let bytes_max = self.shared.followers.backlog_bytes_max();
             for handle in step.routes.iter().filter_map(|route| self.partition_locks.get(route.partition)) {
                 let mut state = handle.state.lock();
                 state.begin_backlog(cut, wishes.whole_json, bytes_max, self.now);
                 self.queue_replication(handle.id, &mut state);
                 cuts.push((handle.id, cut));
             }
-            self.shared.observe_cut(cut + 1);
+            self.shared.cuts.observe(cut + 1);
         }
-        Begun { node: self.shared.me(), id, keys, cuts }
+        Begun { node: self.shared.node.me(), id, keys, cuts }
             .encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
     }

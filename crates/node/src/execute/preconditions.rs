@@ -17,7 +17,7 @@ impl Executor<'_> {
             return Err(Refusal::Stale);
         }
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
-        serving::check_available(is_handing_over, self.shared.may_serve(self.now))
+        serving::check_available(is_handing_over, self.shared.node.may_serve(self.now))
     }
 
     /// Whether this node is the primary in the routes' primary epochs.
@@ -95,14 +95,14 @@ impl Executor<'_> {
 
     /// Its client has blocked before the cluster became a standby.
     pub(super) fn is_blocked_write_on_standby(&self, command: &Command) -> bool {
-        self.scope.is_attempt() && self.shared.is_standby() && command.flags.has(commands::Flags::WRITE)
+        self.scope.is_attempt() && self.shared.node.is_standby() && command.flags.has(commands::Flags::WRITE)
     }
 
     /// Whether a command would copy more than one step may.
     #[inline]
     pub(super) fn needs_parts(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> bool {
         command.value_from != ValueFrom::Arguments
-            && self.copied_bytes(states, command, args) > self.shared.whole_bytes_max()
+            && self.copied_bytes(states, command, args) > self.shared.memory.usage.whole_bytes_max()
     }
 
     /// The memory of the keys from which a command would make a value.
@@ -130,7 +130,7 @@ impl Executor<'_> {
     #[inline]
     pub(crate) fn refuses_write(&self, states: &[LockedState<'_>], command: &Command) -> bool {
         command.flags.has(Flags::WRITE)
-            && (self.shared.shortcuts.cannot_persist()
+            && (self.shared.node.shortcuts.cannot_persist()
                 || self.limits.replicas_min > 0
                     && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)))
     }
@@ -138,7 +138,7 @@ impl Executor<'_> {
     /// Whether this node's disk is full, and other nodes are about to take over all these partitions.
     #[cold]
     pub(crate) fn awaits_takeover(&self, states: &[LockedState<'_>]) -> bool {
-        let map = self.shared.map();
+        let map = self.shared.node.map();
         let has_heir = |id| {
             map.assignment(id)
                 .is_some_and(|it| it.replicas().any(|node| map.may_hold(node) && !map.has_full_disk(node)))

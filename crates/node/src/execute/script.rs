@@ -175,7 +175,7 @@ impl<'a> Executor<'a> {
             reached
                 .all()
                 .iter_mut()
-                .for_each(|(_, state)| state.change_times.stamp(|| self.shared.clock.mono()));
+                .for_each(|(_, state)| state.change_times.stamp(|| self.shared.node.clock.mono()));
         }
         Ok(self.finish(reached.locked, executed))
     }
@@ -264,7 +264,7 @@ fn script_of(shared: &Shared, worker: usize, scripted: Scripted, arg: &[u8]) -> 
 /// never stale, and keys of several slots are allowed.
 fn refusal(shared: &Shared, scripted: Scripted, flags: Flags, is_full: bool) -> Option<Refused> {
     let writes = !flags.contains(Flags::NO_WRITES);
-    if flags.contains(Flags::NO_CLUSTER) && shared.map().members.len() > 1 {
+    if flags.contains(Flags::NO_CLUSTER) && shared.node.map().members.len() > 1 {
         Some(Refused::NoCluster)
     } else if writes && scripted.is_read_only() {
         Some(Refused::WritesByReadOnlyCommand)

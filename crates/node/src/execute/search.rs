@@ -3,7 +3,7 @@
 use super::{Executed, Executor};
 use crate::base::TransactionId;
 use crate::partition::{PartitionLocks, Refusal};
-use crate::shared::Shared;
+use crate::shared::memory::Usage;
 use crate::shared::search::{LiveIndex, NotYet};
 use crate::wire::Route;
 use crate::wire::search::Phase;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::{Clock, Mono, PartitionId};
 
 /// `FT.INFO` helps with indexing for so long, and then reports the progress.
 const INFO_WAIT_MAX: Duration = Duration::from_millis(50);
@@ -24,14 +24,16 @@ const RESULT_BYTES_MIN: u64 = 8 << 20;
 const RESULT_BYTES_MAX: u64 = 256 << 20;
 
 /// The most memory of one result on this node.
-pub(crate) fn result_bytes_max(shared: &Shared) -> usize {
-    let limit = Some(shared.memory.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+pub(crate) fn result_bytes_max(usage: &Usage) -> usize {
+    let limit = Some(usage.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
     (limit / RESULT_SHARE).clamp(RESULT_BYTES_MIN, RESULT_BYTES_MAX) as usize
 }
 
 /// All that a job needs.
 pub(crate) struct Search {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) clock: Clock,
+    /// See [`result_bytes_max`].
+    pub(crate) bytes_max: usize,
     pub(crate) locks: Arc<PartitionLocks>,
     pub(crate) index: Arc<LiveIndex>,
     pub(crate) routes: Vec<Route>,
@@ -89,7 +91,7 @@ impl SearchJob {
             Poll::Pending => {
                 let progress = self.search.index.progress();
                 let is_behind = !self.search.status.has_begun.load(Relaxed) && progress < 1.0;
-                let cause = if is_behind && self.search.index.lacks_room(&self.search.shared) {
+                let cause = if is_behind && self.search.index.lacks_room() {
                     ": the index does not fit in maxmemory; raise that, delete keys, or drop the index"
                         .to_owned()
                 } else if is_behind {
@@ -120,11 +122,11 @@ impl Search {
             self.status.is_waiting.store(true, Relaxed);
             pace.pause().await;
         }
-        let (ticket, began) = (self.index.ticket(self.shared.clock.wall()), self.shared.clock.mono());
+        let (ticket, began) = (self.index.ticket(self.clock.wall()), self.clock.mono());
         let (index, built) = loop {
-            match self.index.try_share(&self.shared, ticket) {
+            match self.index.try_share(ticket) {
                 Ok(index) => break (index, 1.0),
-                Err(_) if self.request.is_none() && self.shared.clock.mono().since(began) > INFO_WAIT_MAX => {
+                Err(_) if self.request.is_none() && self.clock.mono().since(began) > INFO_WAIT_MAX => {
                     break (self.index.share_now(), self.index.progress().min(0.99));
                 }
                 Err(why) => self.status.is_waiting.store(why != NotYet::Behind, Relaxed),
@@ -136,12 +138,7 @@ impl Search {
 
         let mut partitions = vec![false; self.locks.len().into()];
         self.routes.iter().for_each(|route| partitions[usize::from(route.partition.0)] = true);
-        let share = Share {
-            index: &index,
-            partitions: &partitions,
-            keys: &*self,
-            bytes_max: result_bytes_max(&self.shared),
-        };
+        let share = Share { index: &index, partitions: &partitions, keys: &*self, bytes_max: self.bytes_max };
         match &self.request {
             None => Ok(share.info(built)),
             Some(request) if self.phase == Phase::Statistics => Ok(share.statistics(request, pace).await),
@@ -161,11 +158,8 @@ impl Search {
 impl Keys for Search {
     fn read(&self, partition: PartitionId, key: &[u8], is_use: bool, visit: &mut dyn FnMut(&dyn Document)) {
         let store = &self.locks.without_branches(partition).store;
-        let reader = store::Reader {
-            db: self.index.keys.db,
-            touch: is_use && self.touch,
-            now: self.shared.clock.wall(),
-        };
+        let reader =
+            store::Reader { db: self.index.keys.db, touch: is_use && self.touch, now: self.clock.wall() };
         if let Some(entry) = store.look_up(reader, key, store.hash(key).into()) {
             commands::search::with_document(entry, &self.index.schema, visit);
         }
@@ -227,6 +221,6 @@ impl Executor<'_> {
                 visit(route.partition, state);
             }
         }
-        crate::partition::serving::check_available(false, self.shared.may_serve(self.now))
+        crate::partition::serving::check_available(false, self.shared.node.may_serve(self.now))
     }
 }

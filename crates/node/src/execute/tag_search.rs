@@ -18,11 +18,11 @@ impl Executor<'_> {
         routes: &[Route],
         report: &mut PassReport,
     ) -> Result<Executed, Refusal> {
-        if !self.shared.may_serve(self.now) {
+        if !self.shared.node.may_serve(self.now) {
             return Err(Refusal::NotNow);
         }
         let (shared, db) = (self.shared, self.db);
-        let hashes: SmallVec<[u64; 4]> = tags.iter().map(|tag| shared.hash(tag)).collect();
+        let hashes: SmallVec<[u64; 4]> = tags.iter().map(|tag| shared.node.hash(tag)).collect();
         let read_version = || match planted("search-tags-without-versions") {
             true => 0,
             false => hashes.iter().map(|hash| u64::from(shared.tag_writes.version(*hash))).sum(),
@@ -58,8 +58,8 @@ impl Executor<'_> {
         }
         // Another worker may have used a token before it was voided.
         report.has_found |= read_version() != version;
-        self.now = shared.clock.mono();
-        executed.lease_lost = !shared.may_still_serve(self.now);
+        self.now = shared.node.clock.mono();
+        executed.lease_lost = !shared.node.may_still_serve(self.now);
         Ok(executed)
     }
 

@@ -33,29 +33,29 @@ pub(crate) enum Pool {
 
 /// Bytes of keys and values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Usage {
+pub(crate) struct PoolUsage {
     pub(crate) used: u64,
     /// About how many of them their policy may evict.
     pub(crate) evictable: u64,
 }
 
-impl Usage {
-    fn of(store: &Partition, db: u8, policy: Policy) -> Usage {
+impl PoolUsage {
+    fn of(store: &Partition, db: u8, policy: Policy) -> PoolUsage {
         let used = store.data_bytes(db);
         let evictable = match policy {
             Policy::NoEviction => 0,
             Policy::Evict(Scope::Volatile, _) => used / store.len(db).max(1) * store.expires_len(db),
             Policy::Evict(Scope::All, _) => used,
         };
-        Usage { used, evictable }
+        PoolUsage { used, evictable }
     }
 
-    pub(crate) fn plus(self, other: Usage) -> Usage {
-        Usage { used: self.used + other.used, evictable: self.evictable + other.evictable }
+    pub(crate) fn plus(self, other: PoolUsage) -> PoolUsage {
+        PoolUsage { used: self.used + other.used, evictable: self.evictable + other.evictable }
     }
 
-    pub(crate) fn minus(self, other: Usage) -> Usage {
-        Usage {
+    pub(crate) fn minus(self, other: PoolUsage) -> PoolUsage {
+        PoolUsage {
             used: self.used.saturating_sub(other.used),
             evictable: self.evictable.saturating_sub(other.evictable),
         }
@@ -69,7 +69,7 @@ pub(crate) type Policies = [(Pool, Policy); DATABASES_MAX as usize];
 pub(crate) struct Pooled {
     policies: Arc<Policies>,
     /// By database, in ascending order.
-    counted: Vec<(u8, Usage)>,
+    counted: Vec<(u8, PoolUsage)>,
 }
 
 /// The bytes of all partitions.
@@ -151,12 +151,12 @@ impl DataMeter {
     }
 
     /// What this node is primary of in a pool. Counted only while some store has a policy.
-    pub(crate) fn usage(&self, pool: Pool) -> Usage {
+    pub(crate) fn usage(&self, pool: Pool) -> PoolUsage {
         let [used, evictable] = self.counters(pool);
-        Usage { used: used.load(Relaxed), evictable: evictable.load(Relaxed) }
+        PoolUsage { used: used.load(Relaxed), evictable: evictable.load(Relaxed) }
     }
 
-    fn replace(&self, pool: Pool, before: Usage, after: Usage) {
+    fn replace(&self, pool: Pool, before: PoolUsage, after: PoolUsage) {
         if before != after {
             let [used, evictable] = self.counters(pool);
             used.fetch_add(after.used.wrapping_sub(before.used), Relaxed);
@@ -229,10 +229,11 @@ impl State {
         // A database stays among the used ones for ever.
         for (at, db) in self.store.used_databases().enumerate() {
             if counted.get(at).is_none_or(|(other, _)| *other != db) {
-                counted.insert(at, (db, Usage::default()));
+                counted.insert(at, (db, PoolUsage::default()));
             }
             let (pool, policy) = policies[usize::from(db)];
-            let usage = if is_primary { Usage::of(&self.store, db, policy) } else { Usage::default() };
+            let usage =
+                if is_primary { PoolUsage::of(&self.store, db, policy) } else { PoolUsage::default() };
             if !is_primary || usage.used.abs_diff(counted[at].1.used) >= step_bytes {
                 self.meter.replace(pool, std::mem::replace(&mut counted[at].1, usage), usage);
             }
@@ -243,7 +244,7 @@ impl State {
     pub(crate) fn set_policies(&mut self, policies: Option<Arc<Policies>>) {
         if let Some(before) = self.pooled.take() {
             for (db, usage) in &before.counted {
-                self.meter.replace(before.policies[usize::from(*db)].0, *usage, Usage::default());
+                self.meter.replace(before.policies[usize::from(*db)].0, *usage, PoolUsage::default());
             }
         }
         self.pooled = policies.map(|policies| Box::new(Pooled { policies, counted: Vec::new() }));
@@ -253,7 +254,7 @@ impl State {
     /// About how much of the partition may be evicted on a node with this policy.
     pub(crate) fn evictable_bytes(&self, policy: Policy) -> u64 {
         let of = |db| {
-            let Usage { used, evictable } = Usage::of(&self.store, db, self.policy_of(db, policy));
+            let PoolUsage { used, evictable } = PoolUsage::of(&self.store, db, self.policy_of(db, policy));
             let is_mixed = matches!(self.policy_of(db, policy), Policy::Evict(Scope::Volatile, _))
                 && (1..self.store.len(db)).contains(&self.store.expires_len(db));
             is_mixed.then(|| self.sampled_expiring_bytes(db)).flatten().unwrap_or(evictable).min(used)

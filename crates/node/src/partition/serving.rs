@@ -3,7 +3,7 @@
 //! 1. Under the partition's lock: this node is the primary, in the primary epoch that the command was routed
 //!    under; no hand-over is in progress; the command's keys are neither locked nor reserved.
 //! 2. Before it runs: the lease holds (`Shared::may_serve`).
-//! 3. After it has run: read the clock, and check the lease against that (`Shared::may_still_serve`). So a
+//! 3. After it has run: read the clock, and check the lease against that (`LocalNode::may_still_serve`). So a
 //!    process that was paused midway never answers with a value that has since been overwritten elsewhere.
 //!
 //! Fast paths take only the case in which nothing needs a closer look, [`State::serves`]. They leave all

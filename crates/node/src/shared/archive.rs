@@ -64,7 +64,7 @@ impl Shared {
     pub(super) fn set_losing_copies_aside(&self, before: &ClusterMap, map: &ClusterMap) -> bool {
         let Some(archive) = self.archived.archive.get() else { return true };
         let mut losing = Vec::new();
-        for handle in self.partition_locks().iter().filter(|it| !map.has_same_lineage(before, it.id)) {
+        for handle in self.node.partition_locks().iter().filter(|it| !map.has_same_lineage(before, it.id)) {
             let state = handle.state.lock();
             let is_of_this_life = map.assignment(handle.id).is_some_and(|it| it.born == state.born());
             if state.is_whole() == Some(true)
@@ -81,7 +81,7 @@ impl Shared {
 
     /// Reads a partition in one step; `None` unless this node has a complete copy.
     pub fn read_copy<T>(&self, partition: PartitionId, read: impl FnOnce(WholeCopy<'_>) -> T) -> Option<T> {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut state = partition_locks.get(partition)?.state.lock();
         state.is_whole().filter(|is_whole| *is_whole)?;
         let (born, last) = (state.born(), state.last());
@@ -108,10 +108,10 @@ impl Shared {
 
     /// Whether nobody serves the partition, and a copy that ends with `last` is the best that this node has.
     pub fn wants_copy(&self, partition: PartitionId, last: Seq) -> bool {
-        let map = self.map();
+        let map = self.node.map();
         let is_unavailable = map.primary_of(partition).is_none_or(|node| !map.is_alive(node));
         is_unavailable
-            && self.partition_locks().get(partition).is_some_and(|handle| {
+            && self.node.partition_locks().get(partition).is_some_and(|handle| {
                 let state = handle.state.lock();
                 matches!(state.role, Role::None) && state.kept.is_none() && last > state.last()
             })
@@ -120,7 +120,7 @@ impl Shared {
     /// Begins to replace a copy without a role by one that began in `born`; false if that one is void. Any
     /// change of the partition's owners ends the attempt.
     pub fn begin_late_restore(&self, partition: PartitionId, born: Epoch) -> bool {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         if !matches!(state.role, Role::None) || state.born() != born {
@@ -129,13 +129,13 @@ impl Shared {
         let garbage = state.drop_unowned();
         state.is_restoring = true;
         drop(state);
-        garbage.into_iter().for_each(|garbage| self.free(garbage));
+        garbage.into_iter().for_each(|garbage| self.node.free(garbage));
         true
     }
 
     /// Applies the next effects of that copy, unless the attempt has ended; false if they are corrupt.
     pub fn restore_late(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         let effects = without(state.unpersisted.databases, effects);
@@ -147,7 +147,7 @@ impl Shared {
     /// Ends the attempt. `whole` has the copy's last record and whether it is partial, if all of it was read.
     /// Returns whether the node has the copy now.
     pub fn end_late_restore(&self, partition: PartitionId, whole: Option<(Seq, bool)>) -> bool {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         let whole = whole.filter(|_| state.is_restoring && state.kept.is_none());
@@ -163,7 +163,7 @@ impl Shared {
         state.count_data();
         let garbage = state.store.take_garbage();
         drop(state);
-        self.free(garbage);
+        self.node.free(garbage);
         whole.is_some()
     }
 }

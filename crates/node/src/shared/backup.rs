@@ -5,14 +5,16 @@
 
 use crate::base::TransactionId;
 use crate::partition::PartitionLocks;
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use crate::wire::backup::Wishes;
 use crate::wire::backup::{Chunk, Order};
 use parking_lot::Mutex;
 use rdb::backup::RECORDS;
 use rdb::backup::VALKEY_RECORDS;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall};
 use store::Reached;
@@ -53,11 +55,10 @@ pub struct BackupStats {
     pub last_success_unix_seconds: u64,
 }
 
-#[derive(Default)]
 pub(crate) struct BackupState {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
     pub(crate) stats: Mutex<BackupStats>,
-    /// Memory of all shares at the last count.
-    pub(super) bytes: AtomicU64,
     shares: Mutex<Vec<Share>>,
     /// Whether a partition that has moved away may have been kept for one.
     may_keep_data: AtomicBool,
@@ -82,10 +83,20 @@ struct Share {
     failure: Option<&'static str>,
 }
 
-impl Shared {
+impl BackupState {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>) -> BackupState {
+        BackupState {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            stats: Mutex::default(),
+            shares: Mutex::default(),
+            may_keep_data: AtomicBool::default(),
+        }
+    }
+
     /// The counters of backups.
-    pub fn backup_stats(&self) -> BackupStats {
-        *self.backups.stats.lock()
+    pub(crate) fn backup_stats(&self) -> BackupStats {
+        *self.stats.lock()
     }
 
     /// Begins checkpoints of partitions that transaction `id` has locked. Returns the number of their keys.
@@ -97,8 +108,8 @@ impl Shared {
         now: Mono,
         wall: Wall,
     ) -> u64 {
-        let partition_locks = self.partition_locks();
-        let mut shares = self.backups.shares.lock();
+        let partition_locks = self.node.partition_locks();
+        let mut shares = self.shares.lock();
         let is_former_attempt = |share: &mut Share| share.backup == backup && share.id <= id;
         shares.extract_if(.., is_former_attempt).for_each(|mut share| share.release(&partition_locks));
         let is_full = shares.iter().filter(|share| share.failure.is_none()).count() >= BACKUPS_MAX;
@@ -126,14 +137,14 @@ impl Shared {
             keys += store.lens().map(|(_, keys, _)| keys).sum::<u64>();
         }
         shares.push(share);
-        self.backups.may_keep_data.store(true, Relaxed);
+        self.may_keep_data.store(true, Relaxed);
         keys
     }
 
     /// Carries out a request about a checkpoint, and returns its reply.
-    pub(crate) fn serve_backup(&self, order: Order, checkpoint: TransactionId, now: Mono) -> Vec<u8> {
-        let partition_locks = self.partition_locks();
-        let mut shares = self.backups.shares.lock();
+    pub(crate) fn serve(&self, order: Order, checkpoint: TransactionId, now: Mono) -> Vec<u8> {
+        let partition_locks = self.node.partition_locks();
+        let mut shares = self.shares.lock();
         let Some(at) = shares.iter().position(|share| share.id == checkpoint) else {
             return Chunk::encode(Err(UNKNOWN));
         };
@@ -145,14 +156,15 @@ impl Shared {
         read.map(Chunk::encode).unwrap_or_default()
     }
 
-    /// Drops the checkpoints that no node asks for, and those that take too much memory.
-    pub(crate) fn limit_backups(&self, maxmemory: u64, now: Mono) {
-        let Some(mut shares) = self.backups.shares.try_lock() else { return };
-        let partition_locks = self.partition_locks();
+    /// Drops the checkpoints that no node asks for, and those that take too much memory. `drop_moved` tries to
+    /// free the partitions that were kept only for a checkpoint.
+    pub(crate) fn maintain(&self, maxmemory: u64, now: Mono, drop_moved: impl FnOnce() -> bool) {
+        let Some(mut shares) = self.shares.try_lock() else { return };
+        let partition_locks = self.node.partition_locks();
         let is_orphan = |share: &mut Share| now > share.heard_at + SILENCE_MAX;
         shares.extract_if(.., is_orphan).for_each(|mut share| share.release(&partition_locks));
         let limit = match maxmemory {
-            0 => (self.memory.data.bytes.load(Relaxed) / MEMORY_SHARE).max(UNLIMITED_BYTES_MIN),
+            0 => (self.usage.data.bytes.load(Relaxed) / MEMORY_SHARE).max(UNLIMITED_BYTES_MIN),
             _ => (maxmemory / MEMORY_SHARE).max(LIMITED_BYTES_MIN),
         };
         let mut total = 0;
@@ -165,11 +177,11 @@ impl Shared {
             }
             total += bytes + share.backlog.len();
         }
-        self.backups.bytes.store(total as u64, Relaxed);
-        if self.backups.may_keep_data.swap(!shares.is_empty(), Relaxed) {
+        self.usage.backup_bytes.store(total as u64, Relaxed);
+        if self.may_keep_data.swap(!shares.is_empty(), Relaxed) {
             drop(shares);
-            if !self.drop_unwanted_now() {
-                self.backups.may_keep_data.store(true, Relaxed);
+            if !drop_moved() {
+                self.may_keep_data.store(true, Relaxed);
             }
         }
     }

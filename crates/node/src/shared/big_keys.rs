@@ -3,7 +3,7 @@
 //! A repeated scan covers all partitions that this node is primary of, a few keys at a time. Reports show the
 //! last complete scan or, before there is one, what the first has found so far.
 
-use crate::shared::Shared;
+use crate::shared::telemetry::Telemetry;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
@@ -72,12 +72,12 @@ impl BigKeys {
     }
 }
 
-impl Shared {
+impl Telemetry {
     /// Scans the next few keys and returns how long to pause. Call it for as long as the node runs.
-    pub fn look_for_big_keys(&self) -> Duration {
-        let partition_locks = self.partition_locks();
-        let now = self.clock.wall();
-        let mut walk = self.telemetry.big_keys.lock();
+    pub(crate) fn look_for_big_keys(&self) -> Duration {
+        let partition_locks = self.node.partition_locks();
+        let now = self.node.clock.wall();
+        let mut walk = self.big_keys.lock();
         let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
         let mut seen = 0;
         for _ in 0..STEP_PLACES_MAX {
@@ -110,13 +110,13 @@ impl Shared {
 
     /// The keys of this node that take most memory, with their bytes.
     pub(crate) fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        let walk = self.telemetry.big_keys.lock();
+        let walk = self.big_keys.lock();
         greatest(walk.latest().largest.iter().map(|Reverse((bytes, key))| (key.clone(), *bytes)), count)
     }
 
     /// The prefixes whose keys take most memory on this node.
     pub(crate) fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        let walk = self.telemetry.big_keys.lock();
+        let walk = self.big_keys.lock();
         greatest(walk.latest().prefixes.iter().map(|(prefix, bytes)| (prefix.clone(), *bytes)), count)
     }
 }

@@ -74,7 +74,7 @@ impl Shared {
     /// Whether any client has run MONITOR.
     #[inline]
     pub(crate) fn is_monitored(&self) -> bool {
-        self.shortcuts.has(Reason::Monitored)
+        self.node.shortcuts.has(Reason::Monitored)
     }
 
     /// Sends a line to all MONITOR clients.
@@ -84,7 +84,7 @@ impl Shared {
             (line.into(), self.clients.monitors.lock().clone());
         for Subscriber { worker, connection } in monitors {
             // By mail even to the worker that shows it, whose connection may be in use now.
-            self.post(usize::from(worker), Mail::Monitor(connection, Arc::clone(&line)));
+            self.node.post(usize::from(worker), Mail::Monitor(connection, Arc::clone(&line)));
         }
     }
 }

@@ -6,22 +6,24 @@
 mod review;
 mod training;
 
-use super::Shared;
 use crate::partition::State;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
+use crate::shared::store_limits::StoreLimits;
 use cluster::ClusterMap;
 use commands::info::CompressionInfo;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stdx::{Mono, PartitionId};
 use store::compression::{CompressedTotals, Compressor, Trainer};
 
-/// Work of one step, in bytes compressed: about 0.25 ms. And the pause after it.
+/// The bytes that one step compresses, in about 0.25 ms, and the pause after a step.
 const STEP_COST: usize = 48 * 1024;
 const STEP_PAUSE: Duration = Duration::from_millis(1);
-/// Locking a partition counts as so much.
+/// Locking a partition counts as compressing so many bytes.
 const LOCK_COST: usize = 64;
 /// How long a step waits for a partition: in the background, and when the alternative is to evict.
 const LOCK_WAIT: Duration = Duration::from_millis(1);
@@ -31,7 +33,7 @@ const URGENT_LOCK_WAIT: Duration = Duration::from_millis(40);
 const URGENT_FILL: f64 = 0.8;
 /// From this fill on, writers free more than they write, and wait for the first dictionary.
 const CRITICAL_FILL: f64 = 0.95;
-/// Most steps for one command at either.
+/// Most steps for one command, at an urgent and at a critical fill.
 const URGENT_STEPS_MAX: usize = 2;
 const CRITICAL_STEPS_MAX: usize = 16;
 /// A pass is left to the background while so many steps in a row have freed less than this share of their cost.
@@ -40,6 +42,11 @@ const POOR_SHARE: usize = 16;
 
 /// The compression of a node.
 pub(crate) struct Compression {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
+    store_limits: Arc<StoreLimits>,
+    /// For surveys on other threads.
+    this: Weak<Compression>,
     pub(crate) compressor: Arc<Compressor>,
     /// Locked before any partition.
     schedule: Mutex<Schedule>,
@@ -50,7 +57,7 @@ pub(crate) struct Compression {
     is_outdated: AtomicBool,
     /// A survey or a pass is under way.
     is_running: AtomicBool,
-    /// Above this usage a writer has to call [`Shared::compress_for`].
+    /// Above this usage a writer has to call [`Compression::compress_for`].
     urgent_above: AtomicU64,
     /// By database: whether much memory may still be freed by compression.
     may_gain: [AtomicBool; 256],
@@ -104,9 +111,17 @@ impl Work {
 }
 
 impl Compression {
-    pub(super) fn new() -> Compression {
-        Compression {
-            compressor: Arc::default(),
+    pub(super) fn new(
+        node: &Arc<LocalNode>,
+        usage: &Arc<Usage>,
+        store_limits: &Arc<StoreLimits>,
+    ) -> Arc<Compression> {
+        Arc::new_cyclic(|this| Compression {
+            this: Weak::clone(this),
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            store_limits: Arc::clone(store_limits),
+            compressor: Arc::clone(&usage.compressor),
             schedule: Mutex::default(),
             trainers: Mutex::default(),
             rules: Mutex::default(),
@@ -114,7 +129,7 @@ impl Compression {
             is_running: false.into(),
             urgent_above: 0.into(),
             may_gain: [const { AtomicBool::new(false) }; _],
-        }
+        })
     }
 
     /// Has the next writer, or else the next turn, begin a review.
@@ -123,7 +138,7 @@ impl Compression {
         self.urgent_above.store(0, Relaxed);
     }
 
-    /// Whether that is wanted.
+    /// Whether a limit or rule has changed since the last review.
     #[inline]
     pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated.load(Relaxed)
@@ -133,7 +148,7 @@ impl Compression {
         self.is_running.load(Relaxed)
     }
 
-    /// Whether [`Shared::compress_for`] has work at this usage.
+    /// Whether [`Compression::compress_for`] has work at this usage.
     #[inline]
     pub(crate) fn is_urgent_at(&self, used: u64) -> bool {
         used > self.urgent_above.load(Relaxed)
@@ -142,6 +157,11 @@ impl Compression {
     /// Whether a store is about to get much smaller, or will if it fills up.
     pub(crate) fn may_gain(&self, db: u8) -> bool {
         self.may_gain[usize::from(db)].load(Relaxed)
+    }
+
+    /// Whether this node is compressing its part of a store.
+    pub(super) fn is_shrinking(&self, db: u8) -> bool {
+        self.may_gain(db) && self.compressor.of(db).is_on.load(Relaxed)
     }
 
     /// What other nodes are told of a usage that is being compressed, so that they evict nothing for it.
@@ -171,20 +191,14 @@ impl Compression {
             self.review_soon();
         }
     }
-}
 
-fn share(bytes: u64, fill: f64) -> u64 {
-    (bytes as f64 * fill) as u64
-}
-
-impl Shared {
     /// Does what is due in the background. Returns when to come again, and whether that is worth waking a worker.
-    pub(crate) fn compress_in_background(&self, now: Mono) -> (Mono, bool) {
-        let Some(mut schedule) = self.compression.schedule.try_lock() else {
+    pub(crate) fn work_in_background(&self, now: Mono) -> (Mono, bool) {
+        let Some(mut schedule) = self.schedule.try_lock() else {
             return (now + STEP_PAUSE, true);
         };
-        if now >= schedule.review_at || self.compression.is_outdated() {
-            self.review_compression(&mut schedule, now, LOCK_WAIT);
+        if now >= schedule.review_at || self.is_outdated() {
+            self.review(&mut schedule, now, LOCK_WAIT);
         }
         if now >= schedule.step_at && schedule.is_attached {
             schedule.step_at = now + STEP_PAUSE;
@@ -205,29 +219,29 @@ impl Shared {
     /// be evicted. No partition may be locked.
     #[cold]
     pub(crate) fn compress_for(&self, bytes: u64, now: Mono) -> bool {
-        let limit = Some(self.memory.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-        let before = self.memory_kept();
-        let fill = || (self.memory_kept() + bytes) as f64 / limit as f64;
+        let limit = Some(self.usage.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        let before = self.usage.kept_bytes();
+        let fill = || (self.usage.kept_bytes() + bytes) as f64 / limit as f64;
         let schedule = self.compress_urgently(None, now, &fill);
         self.publish_urgency(&schedule, Some(before));
         let goes_on = schedule.stores.values().any(Work::is_gaining)
-            && self.memory_kept() <= limit.max(schedule.ceiling);
+            && self.usage.kept_bytes() <= limit.max(schedule.ceiling);
         self.start_surveys(schedule, now);
         goes_on
     }
 
     /// Makes a review that a change has asked for now. No partition may be locked.
     #[inline]
-    pub(crate) fn heed_new_compression_rules(&self) {
-        if self.compression.is_outdated() {
-            self.review_compression(&mut self.compression.schedule.lock(), self.clock.mono(), LOCK_WAIT);
+    pub(crate) fn heed_new_rules(&self) {
+        if self.is_outdated() {
+            self.review(&mut self.schedule.lock(), self.node.clock.mono(), LOCK_WAIT);
         }
     }
 
-    /// Like [`Shared::compress_for`], for a store that is near its limit.
+    /// Like [`Compression::compress_for`], for a store that is near its limit.
     pub(crate) fn compress_store(&self, db: u8, now: Mono) -> bool {
-        let fill = || self.store_fill(db).unwrap_or(0.0);
-        if !(self.compression.may_gain(db) || self.compression.is_outdated()) || fill() < review::START_FILL {
+        let fill = || self.store_limits.fill(db).unwrap_or(0.0);
+        if !(self.may_gain(db) || self.is_outdated()) || fill() < review::START_FILL {
             return false;
         }
         let schedule = self.compress_urgently(Some(db), now, &fill);
@@ -245,14 +259,10 @@ impl Shared {
         fill: &dyn Fn() -> f64,
     ) -> parking_lot::MutexGuard<'_, Schedule> {
         let is_meant = |db: &u8| only.is_none_or(|only| only == *db);
-        let mut schedule = self.compression.schedule.lock();
-        let is_on =
-            only.map_or(schedule.is_tight, |db| self.compression.compressor.of(db).is_on.load(Relaxed));
-        if !is_on && fill() >= review::START_FILL
-            || now >= schedule.review_at
-            || self.compression.is_outdated()
-        {
-            self.review_compression(&mut schedule, now, URGENT_LOCK_WAIT);
+        let mut schedule = self.schedule.lock();
+        let is_on = only.map_or(schedule.is_tight, |db| self.compressor.of(db).is_on.load(Relaxed));
+        if !is_on && fill() >= review::START_FILL || now >= schedule.review_at || self.is_outdated() {
+            self.review(&mut schedule, now, URGENT_LOCK_WAIT);
         }
 
         let is_critical = fill() >= CRITICAL_FILL;
@@ -275,7 +285,7 @@ impl Shared {
 
     /// Tells writers from where on they have to help. After their help, they may use up what it has freed.
     fn publish_urgency(&self, schedule: &Schedule, used_before_help: Option<u64>) {
-        let Compression { urgent_above, may_gain, is_running, .. } = &self.compression;
+        let Compression { urgent_above, may_gain, is_running, .. } = self;
         is_running.store(
             schedule
                 .stores
@@ -286,11 +296,11 @@ impl Shared {
         for (db, work) in schedule.stores.iter().filter(|(_, work)| work.is_on) {
             may_gain[usize::from(*db)].store(work.is_gaining(), Relaxed);
         }
-        let limit = self.memory.limit();
+        let limit = self.usage.limit();
         let (urgent, critical) = (share(limit, URGENT_FILL), share(limit, CRITICAL_FILL));
         let mut gaining = schedule.stores.values().filter(|work| work.is_gaining());
         let above = match used_before_help.unwrap_or(urgent_above.load(Relaxed)) {
-            _ if self.compression.is_outdated() => 0,
+            _ if self.is_outdated() => 0,
             _ if limit == 0 => u64::MAX,
             _ if !schedule.is_tight => share(limit, review::START_FILL),
             used if gaining.clone().any(Work::has_step) => used.clamp(urgent, critical),
@@ -301,7 +311,7 @@ impl Shared {
     }
 
     fn step_pass(&self, db: u8, work: &mut Work, wait: Duration) {
-        let partitions = self.partition_locks().len();
+        let partitions = self.node.partition_locks().len();
         let (mut cost, mut freed) = (0, 0);
         while cost < STEP_COST && work.partitions_left > 0 {
             let walked = self.recoding(PartitionId(work.partition), wait, |state| {
@@ -323,7 +333,7 @@ impl Shared {
     }
 
     fn review_hot_values(&self, schedule: &mut Schedule) {
-        let (wall, partitions) = (self.clock.wall(), self.partition_locks().len());
+        let (wall, partitions) = (self.node.clock.wall(), self.node.partition_locks().len());
         let mut cost = 0;
         while let Some(id) = schedule.hot_cursor.filter(|_| cost < STEP_COST) {
             self.recoding(id, Duration::ZERO, |state| {
@@ -347,10 +357,14 @@ impl Shared {
         wait: Duration,
         recode: impl FnOnce(&mut State) -> T,
     ) -> Option<T> {
-        let locks = self.partition_locks();
+        let locks = self.node.partition_locks();
         let mut state = locks.get(id)?.state.try_lock_for(wait)?;
         let result = recode(&mut state);
         state.recount_data();
         Some(result)
     }
+}
+
+fn share(bytes: u64, fill: f64) -> u64 {
+    (bytes as f64 * fill) as u64
 }

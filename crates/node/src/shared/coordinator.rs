@@ -85,7 +85,7 @@ pub struct Coordinator {
 impl Coordinator {
     /// A coordinator with nothing to do.
     pub fn new(shared: Arc<Shared>) -> Coordinator {
-        let now = shared.clock.mono();
+        let now = shared.node.clock.mono();
         Coordinator {
             shared,
             pending: BTreeMap::new(),
@@ -108,8 +108,8 @@ impl Coordinator {
 
     /// Changes to propose now; empty if there is nothing, or a batch is still outstanding.
     pub fn next(&mut self, now: Mono) -> Vec<PartitionChange> {
-        let map = self.shared.map();
-        let is_absent = !self.shared.may_serve(now) || self.shared.longest_turn(now) > LONG_TURN;
+        let map = self.shared.node.map();
+        let is_absent = !self.shared.node.may_serve(now) || self.shared.node.longest_turn(now) > LONG_TURN;
         // Calls are frequent, unless the process was paused or this thread waited for a long command.
         if (is_absent || now.since(self.asked_at) > LAG_MAX) && !planted("drop-without-lease") {
             self.drop_from = now + LAG_MAX;
@@ -122,7 +122,7 @@ impl Coordinator {
         }
         if now.since(self.looked_at) >= LOOK_PERIOD {
             self.looked_at = now;
-            if !self.shared.serving.is_stopping() {
+            if !self.shared.node.serving.is_stopping() {
                 self.look(&map, now);
             }
             self.prepare_hand_overs(&map, now);
@@ -158,9 +158,11 @@ impl Coordinator {
             }
         }
         debug_assert!(
-            changes.iter().all(|it| map
-                .assignment(it.partition)
-                .is_some_and(|held| held.epoch == it.expected && held.primary == Some(self.shared.me()))),
+            changes.iter().all(|it| {
+                map.assignment(it.partition).is_some_and(|held| {
+                    held.epoch == it.expected && held.primary == Some(self.shared.node.me())
+                })
+            }),
             "a node proposes changes only as the primary of the current epoch"
         );
         self.outstanding = !changes.is_empty();
@@ -194,12 +196,12 @@ impl Coordinator {
 
     /// Looks for learners to promote and replicas that hold writes up.
     fn look(&mut self, map: &ClusterMap, now: Mono) {
-        let me = self.shared.me();
+        let me = self.shared.node.me();
         self.slow.retain(|id, _| {
             map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
         });
         let shed = self.replicas_to_shed(map, now);
-        for handle in self.shared.partition_locks().iter() {
+        for handle in self.shared.node.partition_locks().iter() {
             let Some(assignment) = map.assignment(handle.id) else { continue };
             if assignment.primary != Some(me) || self.pending.contains_key(&handle.id) {
                 continue;
@@ -222,7 +224,7 @@ impl Coordinator {
                 .or_else(|| self.relief(handle.id, assignment, primary, now));
             let op = relief
                 .or_else(|| primary.promotable().find(|node| map.may_hold(*node)).map(PartitionOp::Promote))
-                .or_else(|| surplus(map, handle.id, assignment).filter(|_| self.shared.may_serve(now)));
+                .or_else(|| surplus(map, handle.id, assignment).filter(|_| self.shared.node.may_serve(now)));
             let change = match op {
                 Some(op) if self.breaks_read_leases(map, assignment, op) && !state.end_read_leases(now) => {
                     None
@@ -246,12 +248,14 @@ impl Coordinator {
     /// A standby cannot evict, and its source has every key too. So it gives up replicas rather than refuse its link.
     fn replicas_to_shed(&mut self, map: &ClusterMap, now: Mono) -> BTreeMap<PartitionId, NodeId> {
         let shared = &self.shared;
-        if !(shared.is_standby() && shared.lacks_credit() && shared.may_serve(now)) || now < self.shed_from {
+        if !(shared.node.is_standby() && shared.memory.credits.are_low() && shared.node.may_serve(now))
+            || now < self.shed_from
+        {
             return BTreeMap::new();
         }
         self.shed_from = now + SHED_PERIOD;
-        let is_full = |node: &NodeId| shared.is_refused_by(std::iter::once(*node));
-        let led = map.iter().filter(|(_, it)| it.primary == Some(shared.me()) && it.slow.is_none());
+        let is_full = |node: &NodeId| shared.memory.credits.is_refused_by(std::iter::once(*node));
+        let led = map.iter().filter(|(_, it)| it.primary == Some(shared.node.me()) && it.slow.is_none());
         led.filter_map(|(id, it)| Some((id, it.replicas().find(is_full)?))).take(SHED_REPLICAS_MAX).collect()
     }
 
@@ -265,7 +269,7 @@ impl Coordinator {
         assignment
             .replicas()
             .find(is_out)
-            .filter(|_| !self.shared.shortcuts.cannot_persist() && self.shared.may_serve(now))
+            .filter(|_| !self.shared.node.shortcuts.cannot_persist() && self.shared.node.may_serve(now))
     }
 
     /// Hands a stopped partition over to a replica, which has all that was acknowledged.
@@ -320,12 +324,12 @@ impl Coordinator {
 
     fn prepare_hand_overs(&mut self, map: &ClusterMap, now: Mono) {
         let busy = self.pending.values().any(|pending| matches!(pending.op, PartitionOp::HandOver { .. }));
-        let is_stopping = self.shared.serving.is_stopping();
+        let is_stopping = self.shared.node.serving.is_stopping();
         if !is_stopping && (busy || now < self.hand_over_from) {
             return;
         }
-        let partition_locks = self.shared.partition_locks();
-        let me = self.shared.me();
+        let partition_locks = self.shared.node.partition_locks();
+        let me = self.shared.node.me();
         let (wanted, taken_max) = match is_stopping {
             true => (planner::hand_overs_at_stop(map, me), usize::MAX),
             false if map.has_full_disk(me) => (planner::hand_overs_at_stop(map, me), usize::MAX),
@@ -352,7 +356,7 @@ impl Coordinator {
                 && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < self.drain_max)
                 && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
             // No command is to wait for that record, so the hand-over then begins in the next step.
-            if is_ready && !state.log_latest_uses(now, self.shared.clock.wall()) {
+            if is_ready && !state.log_latest_uses(now, self.shared.node.clock.wall()) {
                 state.set_handing_over(!planted("serve-during-a-hand-over"));
                 let op = PartitionOp::HandOver { to };
                 let pending = Pending {
@@ -378,13 +382,16 @@ impl Coordinator {
         matches!(pending.op, PartitionOp::Promote(_))
             && !pending.replaces
             && now.since(pending.since) < DISKS_MAX
-            && !self.shared.is_cut_durable(*pending.cut.get_or_insert_with(|| self.shared.sync_cut()))
+            && !self
+                .shared
+                .cuts
+                .is_cut_durable(*pending.cut.get_or_insert_with(|| self.shared.cuts.sync_cut()))
     }
 
     /// A hand-over is ready once transactions have ended and all required replicas have confirmed all writes;
     /// a promotion, once they and the learner have confirmed all writes from before it became required.
     fn is_prepared(&self, partition: PartitionId, pending: &Pending) -> bool {
-        let partition_locks = self.shared.partition_locks();
+        let partition_locks = self.shared.node.partition_locks();
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         if state.is_stopped() {
@@ -401,7 +408,7 @@ impl Coordinator {
     }
 
     fn undo(&mut self, partition: PartitionId, pending: &Pending, now: Mono) {
-        let partition_locks = self.shared.partition_locks();
+        let partition_locks = self.shared.node.partition_locks();
         let Some(handle) = partition_locks.get(partition) else { return };
         let mut released = Vec::new();
         let mut state = handle.state.lock();
@@ -414,8 +421,8 @@ impl Coordinator {
             _ => {}
         }
         drop(state);
-        self.shared.release(released, ReleasedBy::Cluster);
-        self.shared.changed();
+        self.shared.node.release(released, ReleasedBy::Cluster);
+        self.shared.node.changed();
     }
 }
 

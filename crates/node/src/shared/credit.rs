@@ -20,7 +20,9 @@ use stdx::{Mono, NodeId, planted};
 
 use self::shares::Shares;
 use crate::partition::credit::Credit;
-use crate::shared::Shared;
+use crate::shared::compression::Compression;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use crate::wire::credit::{Message, Victims};
 
 /// Divisor of the limit: by so much a primary with colder victims gets less credit, and one with warmer victims more.
@@ -38,8 +40,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 const IDLE_TOLERANCE_MS: u64 = 150;
 /// Times of use are whole seconds.
 const IDLE_RESOLUTION_MS: u64 = 1_000;
-/// Victims are much warmer than others with so many times their idle time.
-const MUCH: u64 = 4;
+/// Victims are much colder than others if they have been idle so many times as long.
+const MUCH_COLDER_FACTOR: u64 = 4;
 /// The share of a replica's victims that count as its cold ones.
 const COLD_SHARE: u64 = 4;
 
@@ -48,8 +50,10 @@ const COLD_SHARE: u64 = 4;
 const DESCENT_SHARE: u64 = 8;
 
 /// Both sides of the exchange.
-#[derive(Default)]
 pub(crate) struct Credits {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
+    compression: Arc<Compression>,
     /// As a primary. No partition is locked while this is.
     of_replicas: RwLock<BTreeMap<NodeId, Account>>,
     /// As a replica.
@@ -103,8 +107,11 @@ impl Holdings {
             return Ordering::Greater;
         }
         let warmer = victims.idle_ms.min(self.own.idle_ms);
-        let ties_up_to =
-            if self.evicts_oldest { warmer } else { (warmer * MUCH).max(warmer + IDLE_RESOLUTION_MS) };
+        let ties_up_to = if self.evicts_oldest {
+            warmer
+        } else {
+            (warmer * MUCH_COLDER_FACTOR).max(warmer + IDLE_RESOLUTION_MS)
+        };
         if victims.idle_ms.max(self.own.idle_ms) <= ties_up_to + IDLE_TOLERANCE_MS {
             Ordering::Equal
         } else {
@@ -119,7 +126,9 @@ impl Holdings {
 
     fn are_much_colder(&self, victims: Victims, me: NodeId, limit: u64) -> bool {
         match self.compare(victims) {
-            Ordering::Greater => self.own.bytes == 0 || victims.idle_ms / MUCH > self.own.idle_ms,
+            Ordering::Greater => {
+                self.own.bytes == 0 || victims.idle_ms / MUCH_COLDER_FACTOR > self.own.idle_ms
+            }
             Ordering::Equal => Some(self.own.bytes * 2) < self.share_of(me, limit),
             Ordering::Less => false,
         }
@@ -127,7 +136,23 @@ impl Holdings {
 }
 
 impl Credits {
-    /// Those that a partition with this assignment draws on.
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, compression: &Arc<Compression>) -> Credits {
+        Credits {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            compression: Arc::clone(compression),
+            of_replicas: RwLock::default(),
+            holdings: Mutex::default(),
+            renew_above: AtomicU64::default(),
+            interim_limit: AtomicU64::default(),
+            limit_set_at: AtomicU64::default(),
+            eviction_leeway: AtomicU64::default(),
+            refusal_leeway: AtomicU64::default(),
+            evictable_bytes: AtomicU64::default(),
+        }
+    }
+
+    /// The credits that a partition with this assignment draws on.
     pub(super) fn of(&self, assignment: &Assignment, me: NodeId) -> Box<[Arc<Credit>]> {
         let replicas = assignment.replicas().filter(|_| assignment.primary == Some(me));
         replicas.map(|node| Arc::clone(&self.of_replicas.write().entry(node).or_default().credit)).collect()
@@ -139,7 +164,7 @@ impl Credits {
         maxmemory.max(self.interim_limit.load(Relaxed))
     }
 
-    /// Begins such steps at this usage, or ends them with 0.
+    /// Begins to lower the limit in steps from this usage; 0 ends that.
     pub(super) fn descend_from(&self, used: u64) {
         self.interim_limit.store(used, Relaxed);
     }
@@ -220,11 +245,9 @@ impl Credits {
         let gets_room = holdings.of_primaries.values().any(|(victims, _)| victims.bytes > 0);
         self.refusal_leeway.store(if gets_room { limit / REFUSAL_LEEWAY_SHARE } else { 0 }, Relaxed);
     }
-}
 
-impl Shared {
     /// As a replica: the answer to a primary that `uses` this much.
-    pub(crate) fn grant_credit(
+    pub(crate) fn grant(
         &self,
         primary: NodeId,
         uses: u64,
@@ -235,13 +258,14 @@ impl Shared {
         if limit == 0 || planted("give-unlimited-credit") {
             return Message::MayUse { evict_above: u64::MAX, refuse_above: None };
         }
-        let limit = self.credits.limit_under(limit);
-        let is_shrinking = self.compression.is_urgent_at(self.memory_kept()) && self.compress_for(0, now);
-        let holdings = &mut *self.credits.holdings.lock();
+        let limit = self.limit_under(limit);
+        let is_shrinking =
+            self.compression.is_urgent_at(self.usage.kept_bytes()) && self.compression.compress_for(0, now);
+        let holdings = &mut *self.holdings.lock();
         holdings.of_primaries.extend(victims.map(|victims| (primary, (victims, now))));
-        self.credits.set_leeways(holdings, self.me(), limit);
-        let used = self.memory_kept().saturating_sub(holdings.stale_bytes);
-        let used = if is_shrinking { super::compression::Compression::expected(used, limit) } else { used };
+        self.set_leeways(holdings, self.node.me(), limit);
+        let used = self.usage.kept_bytes().saturating_sub(holdings.stale_bytes);
+        let used = if is_shrinking { Compression::expected(used, limit) } else { used };
         let evicting = holdings.of_primaries.values().filter(|(victims, _)| victims.bytes > 0).count() as u64;
         let most =
             if evicting > 0 || holdings.own.bytes > 0 { limit + limit / REFUSAL_LEEWAY_SHARE } else { limit };
@@ -254,10 +278,10 @@ impl Shared {
         let goes_first = |is_first| if is_first { first } else { last };
         let evict_above = match victims {
             // Release 0.1.0 says nothing of them.
-            None => goes_first(holdings.own.bytes < limit / MUCH),
+            None => goes_first(holdings.own.bytes < limit / COLD_SHARE),
             // Most of what a primary would evict has no copy here then.
-            Some(victims) if self.routing().is_under_replicated => {
-                goes_first(holdings.are_much_colder(victims, self.me(), limit))
+            Some(victims) if self.node.routing().is_under_replicated => {
+                goes_first(holdings.are_much_colder(victims, self.node.me(), limit))
             }
             Some(victims) => match (holdings.compare(victims), holdings.share_of(primary, limit)) {
                 (Ordering::Equal, Some(share)) => {
@@ -269,42 +293,38 @@ impl Shared {
         Message::MayUse { evict_above, refuse_above: victims.map(|_| bound(most)) }
     }
 
-    /// As a primary: takes that answer.
-    pub(crate) fn take_credit(&self, replica: NodeId, evict_above: u64, refuse_above: u64) {
-        if let Some(account) = self.credits.of_replicas.read().get(&replica) {
+    /// As a primary: takes the credit that a replica has granted.
+    pub(crate) fn take(&self, replica: NodeId, evict_above: u64, refuse_above: u64) {
+        if let Some(account) = self.of_replicas.read().get(&replica) {
             account.credit.grant(evict_above, refuse_above);
         }
-        self.review_credits();
+        self.review();
     }
 
     /// Whether some replica may need evictions, or refuse writes.
     #[inline]
-    pub(crate) fn lacks_credit(&self) -> bool {
-        self.memory.data.lacks_credit.load(Relaxed)
+    pub(crate) fn are_low(&self) -> bool {
+        self.usage.data.lacks_credit.load(Relaxed)
     }
 
-    /// Brings that up to date.
-    pub(crate) fn review_credits(&self) {
-        let lacks = self
-            .credits
-            .of_replicas
-            .read()
-            .values()
-            .any(|it| it.credit.needs_eviction() || it.credit.refuses());
-        if lacks != self.lacks_credit() {
-            self.memory.data.lacks_credit.store(lacks, Relaxed);
+    /// Brings [`Credits::are_low`] up to date.
+    pub(crate) fn review(&self) {
+        let lacks =
+            self.of_replicas.read().values().any(|it| it.credit.needs_eviction() || it.credit.refuses());
+        if lacks != self.are_low() {
+            self.usage.data.lacks_credit.store(lacks, Relaxed);
         }
     }
 
     /// Whether a full node takes one of these for full too. After a CONFIG SET, their credits do not tell yet.
     pub(crate) fn may_be_full(&self, nodes: &[NodeId], now: Mono) -> bool {
-        now.since(Mono(self.credits.limit_set_at.load(Relaxed))) < SILENCE_MAX
+        now.since(Mono(self.limit_set_at.load(Relaxed))) < SILENCE_MAX
             || self.is_refused_by(nodes.iter().copied())
     }
 
     /// Whether one of these replicas has no room for writes.
     pub(crate) fn is_refused_by(&self, mut replicas: impl Iterator<Item = NodeId>) -> bool {
-        let accounts = self.credits.of_replicas.read();
+        let accounts = self.of_replicas.read();
         replicas.any(|node| accounts.get(&node).is_some_and(|account| account.credit.refuses()))
     }
 }

@@ -6,12 +6,17 @@ mod rewind;
 mod saves;
 
 pub use self::rewind::Recovery;
-use super::Shared;
+use crate::shared::durability::Durability;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
+use crate::shared::shortcuts::Reason;
 use crate::wire::cuts::Report;
 use cluster::{ClusterMap, FeatureLevel};
 use effect::Seal;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, planted};
@@ -25,13 +30,17 @@ const REPEAT_PERIOD: Duration = Duration::from_secs(1);
 /// Longest wait for a partition's mutex.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
-#[derive(Default)]
 pub(crate) struct Cuts {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
+    durability: Arc<Durability>,
     progress: Mutex<Progress>,
     /// Until the first map.
     recovery: Mutex<Option<Recovery>>,
     /// The last cut in which a restored partition had a record of a transaction.
-    pub(super) last_transaction: std::sync::atomic::AtomicU64,
+    pub(super) last_transaction: AtomicU64,
+    /// On a standby: the source's time up to which it has all changes, in Unix milliseconds. Reports spread it.
+    pub(crate) followed_up_to: AtomicU64,
 }
 
 #[derive(Default)]
@@ -80,30 +89,42 @@ impl Progress {
     }
 }
 
-impl Shared {
-    /// The present cut. This starts the clock, which needs feature level 8.
-    pub fn present_cut(&self) -> u64 {
-        self.memory.data.clock.advance(self.clock.mono(), self.clock.wall())
+impl Cuts {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, durability: &Arc<Durability>) -> Cuts {
+        Cuts {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            durability: Arc::clone(durability),
+            progress: Mutex::default(),
+            recovery: Mutex::default(),
+            last_transaction: AtomicU64::default(),
+            followed_up_to: AtomicU64::default(),
+        }
     }
 
-    pub(crate) fn observe_cut(&self, cut: u64) {
-        self.memory.data.clock.observe(cut, self.clock.mono());
+    /// The present cut. This starts the clock, which needs feature level 8.
+    pub(crate) fn present(&self) -> u64 {
+        self.usage.data.clock.advance(self.node.clock.mono(), self.node.clock.wall())
+    }
+
+    pub(crate) fn observe(&self, cut: u64) {
+        self.usage.data.clock.observe(cut, self.node.clock.mono());
     }
 
     /// Before the roles of a new map, and when the log is turned on.
-    pub(super) fn follow_cuts(&self, map: &ClusterMap) {
+    pub(super) fn follow_map(&self, map: &ClusterMap) {
         let may_lose_writes = self.durability.journal.read().as_ref().is_some_and(|it| !it.confirms());
         let others = || {
             map.members.values().filter(|it| {
-                it.node != self.me() && !it.is_witness() && map.feature_level() >= FeatureLevel::V0_2
+                it.node != self.node.me() && !it.is_witness() && map.feature_level() >= FeatureLevel::V0_2
             })
         };
-        let mut progress = self.cuts.progress.lock();
+        let mut progress = self.progress.lock();
         let known = |node| (node, progress.peers.get(&node).copied().unwrap_or_default());
         progress.peers = others().filter(|it| it.is_alive()).map(|it| known(it.node)).collect();
-        progress.own.save = progress.own.save.filter(|_| !self.has_journal());
+        progress.own.save = progress.own.save.filter(|_| !self.durability.has_journal.load(Acquire));
         if may_lose_writes && others().next().is_some() {
-            progress.own.wanted = self.present_cut();
+            progress.own.wanted = self.present();
             if progress.own.durable.is_none() {
                 // Until then the log ends as the last process left it.
                 (progress.own.durable, progress.own.urgent) = (Some(0), progress.own.wanted);
@@ -116,27 +137,30 @@ impl Shared {
 
     fn choose_marks(&self, progress: &Progress) {
         let marks = progress.own.durable.is_some() || progress.reports().any(|it| it.is_saving);
-        if self.memory.data.marks_cuts.load(Relaxed) != marks {
-            self.memory.data.marks_cuts.store(marks, Relaxed);
+        if self.usage.data.marks_cuts.load(Relaxed) != marks {
+            self.usage.data.marks_cuts.store(marks, Relaxed);
         }
     }
 
-    /// Runs about once in a cut. Returns the report for the other nodes, if one is due.
-    pub(crate) fn close_cuts(&self, now: Mono) -> Option<Report> {
-        let mut progress = self.cuts.progress.lock();
+    /// Runs about once in a cut. Returns the report for the other nodes, if one is due. One node of a standby
+    /// `follows` the source.
+    pub(crate) fn close(&self, follows: bool, now: Mono) -> Option<Report> {
+        let mut progress = self.progress.lock();
         if progress.own.durable.is_some() {
-            progress.own.wanted = progress.own.wanted.max(self.memory.data.last_mark.load(Relaxed));
+            progress.own.wanted = progress.own.wanted.max(self.usage.data.last_mark.load(Relaxed));
             // The snapshots of other nodes must not wait for a full disk, or theirs would fill too.
-            let position =
-                if self.is_disk_full() { u64::MAX } else { self.durability.durable_up_to.load(Acquire) };
+            let position = if self.node.shortcuts.has(Reason::FullDisk) {
+                u64::MAX
+            } else {
+                self.durability.durable_up_to.load(Acquire)
+            };
             progress.note_disk(position, now);
         }
         if progress.reports().any(|it| it.wanted > progress.own.closed) {
             progress.own.closed = progress.own.closed.max(self.own_closed_cut().unwrap_or(0));
         }
         self.seal(&mut progress, now);
-        let follows = self.is_standby() && self.runs_site_tasks();
-        progress.own.followed_up_to = if follows { self.site_state.followed_up_to.load(Relaxed) } else { 0 };
+        progress.own.followed_up_to = if follows { self.followed_up_to.load(Relaxed) } else { 0 };
         let (sent, at) = progress.sent;
         let is_due = sent != progress.own || sent != Report::default() && now.since(at) > REPEAT_PERIOD;
         (is_due && !progress.peers.is_empty()).then(|| {
@@ -146,18 +170,18 @@ impl Shared {
     }
 
     fn own_closed_cut(&self) -> Option<u64> {
-        let present = self.present_cut();
-        self.partition_locks().iter().try_fold(present - 1, |closed, handle| {
+        let present = self.present();
+        self.node.partition_locks().iter().try_fold(present - 1, |closed, handle| {
             Some(handle.state.try_lock_for(LOCK_TIMEOUT)?.closed_cut(present).min(closed))
         })
     }
 
-    pub(crate) fn take_cut_report(&self, node: NodeId, report: Report, now: Mono) {
+    pub(crate) fn take_report(&self, node: NodeId, report: Report, now: Mono) {
         if report.followed_up_to > 0 {
-            self.site_state.followed_up_to.store(report.followed_up_to, Relaxed);
+            self.followed_up_to.store(report.followed_up_to, Relaxed);
         }
-        self.observe_cut(report.wanted.max(report.closed));
-        let mut progress = self.cuts.progress.lock();
+        self.observe(report.wanted.max(report.closed));
+        let mut progress = self.progress.lock();
         progress.peers.entry(node).and_modify(|known| *known = report);
         self.choose_marks(&progress);
         self.seal(&mut progress, now);
@@ -165,7 +189,7 @@ impl Shared {
 
     fn seal(&self, progress: &mut Progress, now: Mono) {
         let Some(durable) = progress.own.durable else { return self.write_last_seal(progress) };
-        let cut = if planted("seal-what-is-not-closed") { self.present_cut() } else { progress.closed() };
+        let cut = if planted("seal-what-is-not-closed") { self.present() } else { progress.closed() };
         // Once writes have stopped, one more seal says that all of them are settled. Otherwise an old disk
         // could take the cluster back behind them, however long ago they were.
         let has_settled = progress.settled > progress.seal.settled
@@ -175,7 +199,7 @@ impl Shared {
         if (cut > progress.seal.cut || has_settled)
             && let Some(position) = self.write_seal(
                 progress,
-                Seal { cut, settled: progress.settled, is_last: false, boot: self.platform.boot_id() },
+                Seal { cut, settled: progress.settled, is_last: false, boot: self.node.platform.boot_id() },
             )
         {
             progress.unsynced.push_back((position, cut, now));
@@ -187,7 +211,7 @@ impl Shared {
 
     /// Returns the log's position behind it; `None` if the partitions are locked.
     fn write_seal(&self, progress: &mut Progress, seal: Seal) -> Option<u64> {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut position = 0;
         for _ in 0..partition_locks.len() {
             progress.carrier = (progress.carrier + 1) % partition_locks.len();
@@ -210,25 +234,25 @@ impl Shared {
     }
 
     /// Before a clean stop: says in the log that it lacks nothing.
-    pub fn end_seals(&self) {
-        let mut progress = self.cuts.progress.lock();
+    pub(crate) fn end_seals(&self) {
+        let mut progress = self.progress.lock();
         progress.own.durable = None;
         self.write_last_seal(&mut progress);
     }
 
     /// Asks all nodes to put the present cut on disk, and returns it; 0 where no recovery goes back.
-    pub fn sync_cut(&self) -> u64 {
-        let mut progress = self.cuts.progress.lock();
+    pub(crate) fn sync_cut(&self) -> u64 {
+        let mut progress = self.progress.lock();
         if progress.own.durable.is_none() {
             return 0;
         }
-        let cut = self.present_cut();
+        let cut = self.present();
         (progress.own.wanted, progress.own.urgent) = (cut, cut);
         cut
     }
 
     /// Whether all living nodes have this cut on disk.
-    pub fn is_cut_durable(&self, cut: u64) -> bool {
-        self.cuts.progress.lock().durable() >= cut
+    pub(crate) fn is_cut_durable(&self, cut: u64) -> bool {
+        self.progress.lock().durable() >= cut
     }
 }

@@ -33,9 +33,9 @@ pub(crate) struct Durability {
 impl Shared {
     /// Gives everything that changes from now on to `journal`. To be called before the first map is applied.
     pub fn set_journal(&self, journal: Arc<dyn Journal>) {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         if partition_locks.len() > 0 {
-            journal.cluster(self.topology.cluster_id(), partition_locks.len());
+            journal.cluster(self.node.topology.cluster_id(), partition_locks.len());
         }
         for handle in partition_locks.iter() {
             handle.state.lock().kept =
@@ -49,13 +49,13 @@ impl Shared {
     pub fn begin_journal(&self, journal: &Arc<dyn Journal>) {
         *self.durability.journal.write() = Some(Arc::clone(journal));
         self.durability.has_journal.store(true, Ordering::Release);
-        let partition_locks = self.partition_locks();
-        journal.cluster(self.topology.cluster_id(), partition_locks.len());
+        let partition_locks = self.node.partition_locks();
+        journal.cluster(self.node.topology.cluster_id(), partition_locks.len());
         for handle in partition_locks.iter() {
             let kept = Kept::new(journal, &self.durability.awaiting, handle.id, partition_locks.len());
             handle.state.lock().begin_journal(kept);
         }
-        self.follow_cuts(&self.map());
+        self.cuts.follow_map(&self.node.map());
     }
 
     /// Whether changes go to a journal.
@@ -69,12 +69,12 @@ impl Shared {
             true => tracing::error!("the disk is full: this node runs no writes until there is space"),
             false => tracing::info!("the disk has space again"),
         }
-        self.shortcuts.set(Reason::FullDisk, is_full);
+        self.node.shortcuts.set(Reason::FullDisk, is_full);
     }
 
     /// See [`Shared::set_disk_full`].
     pub fn is_disk_full(&self) -> bool {
-        self.shortcuts.has(Reason::FullDisk)
+        self.node.shortcuts.has(Reason::FullDisk)
     }
 
     /// See [`Journal::is_overflowing`].
@@ -84,7 +84,7 @@ impl Shared {
 
     /// Whether writes are refused because of `stop-writes-on-bgsave-error`.
     pub fn set_save_failed(&self, has_failed: bool) {
-        self.shortcuts.set(Reason::FailedSave, has_failed);
+        self.node.shortcuts.set(Reason::FailedSave, has_failed);
     }
 
     /// The journal is durable up to `position` (or an earlier, higher one): releases what waited for it.
@@ -95,17 +95,17 @@ impl Shared {
         let position = self.durability.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
         let mut released = Vec::new();
         let awaiting = std::mem::take(&mut *self.durability.awaiting.0.lock());
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         for handle in awaiting.into_iter().filter_map(|partition| partition_locks.get(partition)) {
             handle.state.lock().durable(position, &mut released);
         }
-        self.release(released, ReleasedBy::Disk);
+        self.node.release(released, ReleasedBy::Disk);
         let mut held = self.durability.held_answers.lock();
         let ready = held.partition_point(|held| held.position <= position);
         let ready: Vec<HeldAnswer> = held.drain(..ready).collect();
         drop(held);
         for HeldAnswer { worker, link, partition, answer, .. } in ready {
-            self.post(worker, Mail::Answer { link, partition, answer });
+            self.node.post(worker, Mail::Answer { link, partition, answer });
         }
     }
 
@@ -117,7 +117,7 @@ impl Shared {
         if is_durable || planted("confirm-before-the-disk") {
             drop(held);
             let HeldAnswer { worker, link, partition, answer, .. } = answer;
-            return self.post(worker, Mail::Answer { link, partition, answer });
+            return self.node.post(worker, Mail::Answer { link, partition, answer });
         }
         // Workers may come here in another order than that of their positions.
         let at = held.partition_point(|other| other.position <= answer.position);
@@ -142,7 +142,7 @@ impl Shared {
     /// Before the first map: applies persisted effects to a partition; false if they are corrupt. `now`
     /// becomes their keys' last access time.
     pub fn restore(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
-        let partition_locks = self.topology.partitions.read();
+        let partition_locks = self.node.topology.partitions.read();
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         let applied = state.apply_all(effects, now);
@@ -153,16 +153,18 @@ impl Shared {
         let garbage = state.store.take_garbage();
         drop(state);
         drop(partition_locks);
-        self.free(garbage);
-        if self.compression.is_outdated() || self.compression.is_urgent_at(self.memory_kept()) {
-            self.compress_for(0, self.clock.mono());
+        self.node.free(garbage);
+        if self.memory.compression.is_outdated()
+            || self.memory.compression.is_urgent_at(self.memory.usage.kept_bytes())
+        {
+            self.memory.compression.compress_for(0, self.node.clock.mono());
         }
         applied
     }
 
     /// Before the first map: prefetches the first key of effects that will be restored soon.
     pub fn restore_soon(&self, partition: PartitionId, effects: &[u8]) {
-        let partition_locks = self.topology.partitions.read();
+        let partition_locks = self.node.topology.partitions.read();
         if let Some(handle) = partition_locks.get(partition)
             && let Some(Ok(effect)) = effect::decode(effects).next()
             && let Some(key) = effect.key()
@@ -174,26 +176,33 @@ impl Shared {
 
     /// Before the first map: forgets what was restored of a partition.
     pub fn restore_nothing(&self, partition: PartitionId) {
-        if let Some(handle) = self.partition_locks().get(partition) {
+        if let Some(handle) = self.node.partition_locks().get(partition) {
             let mut state = handle.state.lock();
             state.store.clear();
             let garbage = state.store.take_garbage();
             drop(state);
-            self.free(garbage);
+            self.node.free(garbage);
         }
     }
 
     /// Before the first map: notes that a restored partition lacks the keys of stores with `PERSIST no`.
     pub fn restored_partially(&self, partition: PartitionId) {
-        if let Some(handle) = self.partition_locks().get(partition) {
+        if let Some(handle) = self.node.partition_locks().get(partition) {
             handle.state.lock().restored_partially();
         }
     }
 
     /// Before the first map: marks the partition as restored up to `at`, with data born in `born`.
     pub fn restored(&self, partition: PartitionId, born: Epoch, at: Seq) {
-        if let Some(handle) = self.partition_locks().get(partition) {
+        if let Some(handle) = self.node.partition_locks().get(partition) {
             handle.state.lock().restored(born, at);
         }
+    }
+
+    /// Whether a write to several partitions needs a transaction, lest a failure keep only part of it.
+    pub(crate) fn needs_prepare(&self) -> bool {
+        !self.node.serving.is_sole_member.load(Ordering::Acquire)
+            || self.followers.exist.load(Ordering::Relaxed)
+            || self.durability.has_journal.load(Ordering::Acquire)
     }
 }

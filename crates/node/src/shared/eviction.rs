@@ -9,7 +9,9 @@
 use crate::partition::credit::Credit;
 use crate::partition::data_meter::{Policies, Pool};
 use crate::partition::{PartitionLocks, Role, State};
-use crate::shared::Shared;
+use crate::shared::credit::Credits;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,7 +27,7 @@ use store::eviction::{Evictor, Policy};
 /// Keys evicted in one batch. If usage is then near the limit, the rest is evicted between commands.
 const EVICTIONS_MAX: usize = 256;
 /// Near the limit means at most `limit / EXCESS_SHARE` above it.
-const EXCESS_SHARE: u64 = 128;
+pub(super) const EXCESS_SHARE: u64 = 128;
 /// One of several workers evicts up to this many keys while it has the evictor, and goes up to
 /// `limit / AHEAD_SHARE` below the limit, so that the next writes need no evictor.
 const RUN_KEYS_MAX: usize = 64;
@@ -67,13 +69,16 @@ impl Evictors {
 
 /// The node's evictors.
 pub(crate) struct Eviction {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
+    credits: Arc<Credits>,
     evictors: CachePadded<Mutex<Evictors>>,
     has_store_policies: AtomicBool,
     /// Whether any policy evicts.
     is_on: AtomicBool,
     /// Partitions with unregistered keys. A thread that holds this lock must not wait for a partition.
     enrolling: Mutex<VecDeque<PartitionId>>,
-    /// Whether there are any.
+    /// Whether `enrolling` has any.
     is_enrolling: AtomicBool,
     /// The partitions below this number may have invalidated keys to free.
     reclaimable: AtomicU16,
@@ -115,8 +120,11 @@ enum Attempt {
 }
 
 impl Eviction {
-    pub(crate) fn new() -> Eviction {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, credits: &Arc<Credits>) -> Eviction {
         Eviction {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            credits: Arc::clone(credits),
             evictors: Mutex::new(Evictors {
                 node: Evictor::new(Policy::NoEviction, 0),
                 common: DatabaseSet::ALL,
@@ -132,7 +140,7 @@ impl Eviction {
     }
 
     /// Starts or stops reporting a partition's keys to the evictor, according to its role.
-    fn watch_by_role(&self, state: &mut State, id: PartitionId, evictors: &Evictors) {
+    fn watch(&self, state: &mut State, id: PartitionId, evictors: &Evictors) {
         let watched = self.is_on.load(Ordering::Acquire) && matches!(state.role, Role::Primary(_));
         if watched {
             let own = evictors.stores.iter().map(|(db, evictor)| (*db, evictor.access_clock()));
@@ -178,64 +186,50 @@ impl Eviction {
     pub(crate) fn note_reclaimed(&self, id: PartitionId) {
         _ = self.reclaimable.compare_exchange(id.0 + 1, id.0, Ordering::Relaxed, Ordering::Relaxed);
     }
-}
 
-/// The partitions of a node in which keys may be evicted.
-struct Evictable<'a>(&'a PartitionLocks);
-
-impl Partitions for Evictable<'_> {
-    fn len(&self) -> u16 {
-        self.0.len()
-    }
-
-    fn with<R>(&mut self, id: PartitionId, f: impl FnOnce(&mut Partition) -> R) -> Option<R> {
-        // Include partitions being handed over, or the evictor would take their keys for deleted.
-        let mut state = self.0.get(id)?.state.lock();
-        state.watched.then(|| f(&mut state.store))
-    }
-}
-
-impl Shared {
     /// The policy in force.
-    pub fn eviction_policy(&self) -> Policy {
-        self.eviction.evictors.lock().node.policy()
+    pub(crate) fn policy(&self) -> Policy {
+        self.evictors.lock().node.policy()
     }
 
     /// Evicts by `policy` from now on.
-    pub(crate) fn set_eviction_policy(&self, policy: Policy) {
-        let mut evictors = self.eviction.evictors.lock();
+    pub(crate) fn set_policy(&self, policy: Policy) {
+        let mut evictors = self.evictors.lock();
         if evictors.node.policy() != policy {
-            evictors.node = Evictor::new(policy, self.clock.mono().0);
+            evictors.node = Evictor::new(policy, self.node.clock.mono().0);
             self.attach_evictors(&mut evictors);
         }
     }
 
-    /// Gives every store with a policy its evictor.
-    pub(super) fn set_store_policies(&self, stores: &Stores) {
-        let evictors = &mut *self.eviction.evictors.lock();
+    /// Gives every store with a policy its evictor. `begin_counting` runs before the partitions get them.
+    pub(super) fn set_store_policies(&self, stores: &Stores, begin_counting: impl FnOnce()) {
+        let evictors = &mut *self.evictors.lock();
         let mut before = std::mem::take(&mut evictors.stores);
         for (db, policy) in stores.iter().filter_map(|it| Some((it.db, Policy::of_store(&it.rules)?))) {
             let kept = before.remove(&db).filter(|evictor| evictor.policy() == policy);
-            evictors.stores.insert(db, kept.unwrap_or_else(|| Evictor::new(policy, self.clock.mono().0)));
+            evictors
+                .stores
+                .insert(db, kept.unwrap_or_else(|| Evictor::new(policy, self.node.clock.mono().0)));
         }
         evictors.common = DatabaseSet::ALL.iter().filter(|db| !evictors.stores.contains_key(db)).collect();
-        self.eviction.has_store_policies.store(!evictors.stores.is_empty(), Ordering::Relaxed);
-        self.set_memory_limits(&self.limits());
+        self.has_store_policies.store(!evictors.stores.is_empty(), Ordering::Relaxed);
+        begin_counting();
         self.attach_evictors(evictors);
     }
 
     /// Replaces the evictors whose last key has gone. They drop dead tokens only as other keys come and go.
     pub(crate) fn renew_idle_evictors(&self, now: Mono) {
-        let Some(mut evictors) = self.eviction.evictors.try_lock() else { return };
+        let Some(mut evictors) = self.evictors.try_lock() else { return };
         let Evictors { node, common, stores } = &mut *evictors;
         let is_empty = |state: &State| !state.watched || state.store.len_within(*common) == 0;
         let is_idle = node.was_used()
             && self
+                .node
                 .partition_locks()
                 .iter()
                 .all(|handle| handle.state.try_lock().is_some_and(|state| is_empty(&state)));
         let idle = stores.iter_mut().filter_map(|(db, evictor)| {
-            (evictor.was_used() && self.memory.data.usage(Pool::Store(*db)).used == 0).then_some(evictor)
+            (evictor.was_used() && self.usage.data.usage(Pool::Store(*db)).used == 0).then_some(evictor)
         });
         let mut has_renewed = false;
         for evictor in idle.chain(is_idle.then_some(node)) {
@@ -249,61 +243,61 @@ impl Shared {
     fn attach_evictors(&self, evictors: &mut Evictors) {
         self.count_evictors(evictors);
         let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);
-        self.eviction.is_on.store(is_on, Ordering::Release);
-        self.memory.data.evicts.store(is_on, Ordering::Relaxed);
+        self.is_on.store(is_on, Ordering::Release);
+        self.usage.data.evicts.store(is_on, Ordering::Relaxed);
         self.choose_what_copies_carry();
         let policies = evictors.policies();
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             let mut state = handle.state.lock();
             state.set_policies(policies.clone());
-            self.eviction.watch_by_role(&mut state, handle.id, evictors);
+            self.watch(&mut state, handle.id, evictors);
         }
     }
 
     /// After a change of a policy, or of the map.
     pub(super) fn choose_what_copies_carry(&self) {
-        let is_current = self.map().feature_level() >= cluster::FeatureLevel::V0_2;
-        self.memory.data.copies_uses.store(is_current && self.eviction.evicts(), Ordering::Relaxed);
-        self.memory.data.knows_parts.store(is_current, Ordering::Relaxed);
+        let is_current = self.node.map().feature_level() >= cluster::FeatureLevel::V0_2;
+        self.usage.data.copies_uses.store(is_current && self.evicts(), Ordering::Relaxed);
+        self.usage.data.knows_parts.store(is_current, Ordering::Relaxed);
     }
 
     /// Updates a partition's eviction hooks after a possible change of role.
     pub(crate) fn watch_by_role(&self, id: PartitionId) {
-        let evictors = self.eviction.evictors.lock();
-        let is_on = self.eviction.is_on.load(Ordering::Acquire);
-        if let Some(handle) = self.partition_locks().get(id) {
+        let evictors = self.evictors.lock();
+        let is_on = self.is_on.load(Ordering::Acquire);
+        if let Some(handle) = self.node.partition_locks().get(id) {
             let mut state = handle.state.lock();
             if state.watched != (is_on && matches!(state.role, Role::Primary(_))) {
-                self.eviction.watch_by_role(&mut state, id, &evictors);
+                self.watch(&mut state, id, &evictors);
             }
         }
     }
 
     /// Registers a few keys. All at once would stall a failover and all clients: 1 s per ten million.
     pub(crate) fn enrol(&self) {
-        let partition_locks = self.partition_locks();
-        let mut enrolling = self.eviction.enrolling.lock();
+        let partition_locks = self.node.partition_locks();
+        let mut enrolling = self.enrolling.lock();
         if let Some(handle) = enrolling.pop_front().and_then(|id| partition_locks.get(id)) {
             let is_done = handle.state.try_lock().is_some_and(|mut state| {
-                state.store.enrol(ENROLLED_KEYS_MAX, self.clock.wall());
+                state.store.enrol(ENROLLED_KEYS_MAX, self.node.clock.wall());
                 state.store.is_enrolled()
             });
             if !is_done {
                 enrolling.push_back(handle.id);
             }
         }
-        self.eviction.is_enrolling.store(!enrolling.is_empty(), Ordering::Release);
+        self.is_enrolling.store(!enrolling.is_empty(), Ordering::Release);
         drop(enrolling);
-        self.digest_evictions();
+        self.digest();
     }
 
     /// Lets the evictor process the partitions' reports, unless another thread has it locked.
-    pub(crate) fn digest_evictions(&self) {
-        if self.eviction.is_on.load(Ordering::Acquire)
-            && let Some(mut evictors) = self.eviction.evictors.try_lock()
+    pub(crate) fn digest(&self) {
+        if self.is_on.load(Ordering::Acquire)
+            && let Some(mut evictors) = self.evictors.try_lock()
         {
             evictors.all().for_each(Evictor::digest);
-            if self.config.workers > 1 {
+            if self.node.config.workers > 1 {
                 evictors.all().for_each(|evictor| evictor.allow_for_threads());
             }
             self.count_evictors(&mut evictors);
@@ -312,16 +306,11 @@ impl Shared {
 
     /// Where the platform does not count memory, the limit is one of data alone.
     fn count_evictors(&self, evictors: &mut Evictors) {
-        if self.platform.memory_used().is_some() {
-            self.memory
+        if self.node.platform.memory_used().is_some() {
+            self.usage
                 .evictor_bytes
                 .store(evictors.all().map(|it| it.memory_bytes()).sum(), Ordering::Relaxed);
         }
-    }
-
-    /// Excludes this thread's allocations from `maxmemory`, or not: see [`crate::Platform::set_apart`].
-    pub fn set_apart(&self, is_apart: bool) {
-        self.platform.set_apart(is_apart);
     }
 
     /// Evicts keys until a store, or the whole node, uses about `limit` bytes at most, for not much longer
@@ -335,10 +324,10 @@ impl Shared {
         patience: Duration,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Room {
-        if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
+        if !self.is_on.load(Ordering::Acquire) || !self.node.may_serve(now) {
             return self.room_in(pool, limit);
         }
-        if self.shortcuts.concern_site() && !self.is_standby() {
+        if self.node.shortcuts.concern_site() && !self.node.is_standby() {
             // The keys are being handed over as they are. Only writes that were already running still come.
             return Room::Enough;
         }
@@ -347,7 +336,7 @@ impl Shared {
         let is_near = || self.room_in(pool, limit + limit / EXCESS_SHARE) != Room::None;
         loop {
             // Register keys faster than they are evicted, so that there is a choice.
-            let is_enrolling = self.eviction.is_enrolling();
+            let is_enrolling = self.is_enrolling();
             if is_enrolling {
                 self.enrol();
             }
@@ -369,34 +358,23 @@ impl Shared {
                 }
             }
             // A new value may be as large as thousands of old ones.
-            let time = self.clock.mono();
+            let time = self.node.clock.mono();
             if is_near() || (count == 0 && has_given_back) || time >= *until.get_or_insert(time + patience) {
                 return Room::Enough;
             }
         }
     }
 
-    /// The memory state without evicting. Bytes waiting for lazy free cause no eviction and no refusal.
-    pub(crate) fn room_at_hand(&self, limit: u64) -> Room {
-        match limit.checked_sub(self.memory_kept()) {
-            None => Room::None,
-            Some(free) if self.platform.discarded_bytes() > free.saturating_add(limit / EXCESS_SHARE) => {
-                Room::Soon
-            }
-            Some(_) => Room::Enough,
-        }
-    }
-
     /// Whether a store, or the whole node, is within `limit`.
     pub(crate) fn room_in(&self, pool: Pool, limit: u64) -> Room {
         match pool {
-            Pool::Node => self.room_at_hand(limit),
+            Pool::Node => self.usage.room_at_hand(limit),
             // A replica that has just room for its partitions counts like this node at its own limit.
             Pool::Replicated => match self.credits.excess() {
-                Some(excess) if self.memory.limit().saturating_add_signed(excess) > limit => Room::None,
+                Some(excess) if self.usage.limit().saturating_add_signed(excess) > limit => Room::None,
                 _ => Room::Enough,
             },
-            Pool::Store(_) if self.memory.data.usage(pool).used <= limit => Room::Enough,
+            Pool::Store(_) if self.usage.data.usage(pool).used <= limit => Room::Enough,
             Pool::Store(_) => Room::None,
         }
     }
@@ -404,7 +382,7 @@ impl Shared {
     /// The pool that gives way when the node is full: the one with the most to evict.
     fn largest_pool(&self, evictors: &Evictors) -> Pool {
         let pools = evictors.stores.keys().map(|db| Pool::Store(*db)).chain([Pool::Node]);
-        pools.max_by_key(|pool| self.memory.data.usage(*pool).evictable).unwrap_or(Pool::Node)
+        pools.max_by_key(|pool| self.usage.data.usage(*pool).evictable).unwrap_or(Pool::Node)
     }
 
     /// Evicts a key, and with several workers a few more under the same lock.
@@ -415,19 +393,19 @@ impl Shared {
         now: Mono,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
-        let mut evictors = self.eviction.evictors.lock();
+        let mut evictors = self.evictors.lock();
         // Under the lock: another worker may just have evicted something large.
         if let room @ (Room::Enough | Room::Soon) = self.room_in(pool, limit) {
             return Attempt::Needless(room);
         }
         let from = if matches!(pool, Pool::Store(_)) { pool } else { self.largest_pool(&evictors) };
         let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let spares = pool == Pool::Replicated
-            && (self.memory_kept() < limit - limit / IDLE_SHARE || self.credits.need_warm_victims());
-        let search = Search { databases, spares, now, wall: self.clock.wall() };
+            && (self.usage.kept_bytes() < limit - limit / IDLE_SHARE || self.credits.need_warm_victims());
+        let search = Search { databases, spares, now, wall: self.node.clock.wall() };
         evictor.digest();
-        let keys_max = if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 };
+        let keys_max = if self.node.config.workers > 1 { RUN_KEYS_MAX } else { 1 };
         let mut count = 0;
         while count == 0
             || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
@@ -458,29 +436,44 @@ impl Shared {
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
         let mut state = handle.state.lock();
-        let has_plenty = |credit: &Arc<Credit>| credit.left() > self.memory.limit() / IDLE_SHARE;
+        let has_plenty = |credit: &Arc<Credit>| credit.left() > self.usage.limit() / IDLE_SHARE;
         if spares && state.credits.iter().all(has_plenty) {
             state.store.spare(victim);
             drop(state);
             evictor.give_back(victim);
             return Attempt::GivenBack;
         }
-        let mut events = self.events.enabled().is_on().then(|| self.events.unpublished.lock());
+        let mut events = self.node.events.enabled().is_on().then(|| self.node.events.unpublished.lock());
         let Some(key) = state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) else {
             drop((state, events));
             evictor.give_back(victim);
             return Attempt::GivenBack;
         };
-        if self.config.workers > 1 {
+        if self.node.config.workers > 1 {
             state.recount_data();
         }
         let queue = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         drop((state, events));
         // Before unlocking the evictor: the next eviction must count these bytes as freed.
-        self.free(garbage);
-        self.platform.note_eviction(victim.db(), &key);
+        self.node.free(garbage);
+        self.node.platform.note_eviction(victim.db(), &key);
         evicted(victim.db(), queue.then_some(handle.id));
         Attempt::Evicted(1)
+    }
+}
+
+/// The partitions of a node in which keys may be evicted.
+struct Evictable<'a>(&'a PartitionLocks);
+
+impl Partitions for Evictable<'_> {
+    fn len(&self) -> u16 {
+        self.0.len()
+    }
+
+    fn with<R>(&mut self, id: PartitionId, f: impl FnOnce(&mut Partition) -> R) -> Option<R> {
+        // Include partitions being handed over, or the evictor would take their keys for deleted.
+        let mut state = self.0.get(id)?.state.lock();
+        state.watched.then(|| f(&mut state.store))
     }
 }

@@ -1,13 +1,16 @@
 //! What this node keeps for followers outside the cluster (`docs/design/0032-followers.md`).
 
-use super::Shared;
 use crate::base::cut_clock::CUT_PERIOD;
+use crate::shared::cuts::Cuts;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use crate::wire::feed::{OVERRUN, Pull};
 use commands::info::FollowerInfo;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 use stdx::Mono;
 
@@ -24,15 +27,14 @@ const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Longest wait for a partition's mutex when backlogs are trimmed.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
-#[derive(Default)]
 pub(crate) struct Followers {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
+    cuts: Arc<Cuts>,
     /// By their ids. No other lock is taken under this one.
     pub(crate) known: Mutex<BTreeMap<u64, Follower>>,
     /// Whether a partition may have a backlog.
     pub(super) exist: AtomicBool,
-    /// The memory of all backlogs, at the last count.
-    pub(super) bytes: AtomicU64,
-    pub(super) idle_bytes: AtomicU64,
     /// About the length of the next reply to a pull.
     upcoming_bytes: AtomicUsize,
     /// Since when there are backlogs, but no known follower. An absent one is unknown to a new node.
@@ -67,43 +69,57 @@ struct Kept {
 }
 
 impl Followers {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, cuts: &Arc<Cuts>) -> Followers {
+        Followers {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            cuts: Arc::clone(cuts),
+            known: Mutex::default(),
+            exist: AtomicBool::default(),
+            upcoming_bytes: AtomicUsize::default(),
+            unclaimed_since: Mutex::default(),
+        }
+    }
+
     fn needed_cut(&self) -> Option<u64> {
         self.known.lock().values().filter_map(|it| it.acknowledged).min()
     }
-}
 
-impl Shared {
     /// Changes what is known of a follower, which has just been heard of.
     pub(crate) fn with_follower<T>(&self, id: u64, change: impl FnOnce(&mut Follower) -> T) -> T {
-        let mut known = self.followers.known.lock();
+        let mut known = self.known.lock();
         let follower = known.entry(id).or_default();
-        follower.heard_at = self.clock.mono();
+        follower.heard_at = self.node.clock.mono();
         change(follower)
     }
 
     pub(crate) fn keep_changes_for(&self, follower: u64, after: u64) {
         self.with_follower(follower, |it| (it.acknowledged, it.sent) = (Some(after), 0));
-        if !self.followers.exist.load(Relaxed) {
-            self.followers.exist.store(true, Relaxed);
+        if !self.exist.load(Relaxed) {
+            self.exist.store(true, Relaxed);
         }
     }
 
     pub(crate) fn backlog_bytes_max(&self) -> usize {
-        self.room_up_to(self.memory.limit() / EXCESS_SHARE).min(self.limits().backlog_bytes_max) as usize
+        self.usage.room_up_to(self.usage.limit() / EXCESS_SHARE).min(self.node.limits().backlog_bytes_max)
+            as usize
     }
 
     /// The reply to a pull: see [`crate::wire::feed::Pulled`].
     pub(crate) fn serve_pull(&self, pull: &Pull) -> Vec<u8> {
         // Should this node become a primary, it writes in a later cut.
-        self.observe_cut(pull.through + 1);
+        self.cuts.observe(pull.through + 1);
         self.keep_changes_for(pull.follower, pull.acknowledged);
         self.with_follower(pull.follower, |it| it.sent = pull.after.iter().copied().min().unwrap_or(0));
-        let present = self.present_cut();
+        let present = self.cuts.present();
         let (mut next, mut upcoming, mut out) = (present - 1, BTreeMap::<u64, usize>::new(), vec![0; 8]);
-        out.reserve(self.followers.upcoming_bytes.load(Relaxed).min(RESERVED_BYTES_MAX));
-        for handle in self.partition_locks().iter() {
+        out.reserve(self.upcoming_bytes.load(Relaxed).min(RESERVED_BYTES_MAX));
+        for handle in self.node.partition_locks().iter() {
             let mut state = handle.state.lock();
-            if state.primary().is_none() || state.is_handing_over || !self.may_serve(self.clock.mono()) {
+            if state.primary().is_none()
+                || state.is_handing_over
+                || !self.node.may_serve(self.node.clock.mono())
+            {
                 continue;
             }
             let (closed, after) = (state.closed_cut(present), pull.after(handle.id));
@@ -132,64 +148,59 @@ impl Shared {
         next = next.min(cut_that_exceeds(&upcoming, PULL_BYTES));
         let entry_bytes: usize = upcoming.range(..=next).map(|it| it.1).sum();
         // With room for the heads of the partitions.
-        self.followers.upcoming_bytes.store(entry_bytes + entry_bytes / 8, Relaxed);
+        self.upcoming_bytes.store(entry_bytes + entry_bytes / 8, Relaxed);
         out[..8].copy_from_slice(&next.to_le_bytes());
         out
     }
 
     /// Drops what all followers have, and what exceeds the limits. Unless `is_thorough`, only if backlogs are known.
     pub(crate) fn trim_backlogs(&self, is_thorough: bool, now: Mono) {
-        if !(self.followers.exist.load(Relaxed) || is_thorough && self.memory.data.clock.get() > 0) {
+        if !(self.exist.load(Relaxed) || is_thorough && self.usage.data.clock.get() > 0) {
             return;
         }
-        let ttl = self.limits().backlog_ttl;
+        let ttl = self.node.limits().backlog_ttl;
         let is_over = |since| ttl.is_some_and(|ttl| now.since(since) > ttl);
-        let had_some = self.followers.needed_cut().is_some();
-        self.followers.known.lock().retain(|_, it| it.client.is_some() || !is_over(it.heard_at));
-        let (bytes_max, before) = (self.backlog_bytes_max(), self.followers.bytes.load(Relaxed) as usize);
+        let had_some = self.needed_cut().is_some();
+        self.known.lock().retain(|_, it| it.client.is_some() || !is_over(it.heard_at));
+        let (bytes_max, before) = (self.backlog_bytes_max(), self.usage.backlog_bytes.load(Relaxed) as usize);
         let mut kept = self.trim_all(bytes_max);
         // They will have grown as much again at the next look.
         let growth = kept.bytes.saturating_sub(before).min(bytes_max / 2);
         if kept.bytes + growth > bytes_max {
             // What a follower has been sent is needed again only if its link breaks.
-            for follower in self.followers.known.lock().values_mut() {
+            for follower in self.known.lock().values_mut() {
                 follower.acknowledged = follower.acknowledged.map(|cut| cut.max(follower.sent));
             }
             kept = self.trim_all(bytes_max);
         }
         while kept.bytes + growth > bytes_max
-            && let Some(needed) = self.followers.needed_cut()
+            && let Some(needed) = self.needed_cut()
         {
             tracing::warn!(
                 bytes_max,
                 "a follower is too far behind, and will need a full sync: see repl-backlog-size"
             );
-            self.followers
-                .known
-                .lock()
-                .values_mut()
-                .for_each(|it| _ = it.acknowledged.take_if(|cut| *cut == needed));
+            self.known.lock().values_mut().for_each(|it| _ = it.acknowledged.take_if(|cut| *cut == needed));
             kept = self.trim_all(bytes_max);
         }
-        let is_claimed = self.followers.needed_cut().is_some();
-        let mut unclaimed_since = self.followers.unclaimed_since.lock();
+        let is_claimed = self.needed_cut().is_some();
+        let mut unclaimed_since = self.unclaimed_since.lock();
         *unclaimed_since = unclaimed_since.or(Some(now)).filter(|_| kept.exist && !is_claimed);
         if unclaimed_since.is_some_and(|since| had_some || kept.bytes > bytes_max || is_over(since)) {
             return self.drop_backlogs();
         }
-        self.followers.bytes.store(kept.bytes as u64, Relaxed);
-        self.followers.idle_bytes.store(if kept.exist { IDLE_BYTES } else { 0 }, Relaxed);
+        self.usage.backlog_bytes.store(kept.bytes as u64, Relaxed);
+        self.usage.idle_backlog_bytes.store(if kept.exist { IDLE_BYTES } else { 0 }, Relaxed);
         // Under the lock, so that a follower that has just come is not missed.
-        let known = self.followers.known.lock();
-        self.followers.exist.store(kept.exist || known.values().any(|it| it.acknowledged.is_some()), Relaxed);
+        let known = self.known.lock();
+        self.exist.store(kept.exist || known.values().any(|it| it.acknowledged.is_some()), Relaxed);
     }
 
     fn trim_all(&self, bytes_max: usize) -> Kept {
-        let (needed, mut kept, mut timeout) =
-            (self.followers.needed_cut().unwrap_or(0), Kept::default(), LOCK_TIMEOUT);
-        for handle in self.partition_locks().iter() {
+        let (needed, mut kept, mut timeout) = (self.needed_cut().unwrap_or(0), Kept::default(), LOCK_TIMEOUT);
+        for handle in self.node.partition_locks().iter() {
             let Some(mut state) = handle.state.try_lock_for(timeout) else {
-                (kept.exist, timeout) = (kept.exist || self.followers.exist.load(Relaxed), Duration::ZERO);
+                (kept.exist, timeout) = (kept.exist || self.exist.load(Relaxed), Duration::ZERO);
                 continue;
             };
             if let Some(backlog) = &mut state.backlog {
@@ -202,36 +213,38 @@ impl Shared {
     }
 
     /// Keeps no more changes for a follower that will not come back for them.
-    pub(super) fn forget_follower(&self, id: u64) {
-        let was_known = self.followers.known.lock().remove(&id).is_some();
-        if was_known && self.followers.needed_cut().is_none() {
+    pub(super) fn forget(&self, id: u64) {
+        let was_known = self.known.lock().remove(&id).is_some();
+        if was_known && self.needed_cut().is_none() {
             self.drop_backlogs();
         }
     }
 
     /// All followers need a full sync from now on.
     pub(super) fn drop_backlogs(&self) {
-        self.followers.known.lock().values_mut().for_each(|it| it.acknowledged = None);
-        self.partition_locks().iter().for_each(|handle| handle.state.lock().backlog = None);
-        self.followers.bytes.store(0, Relaxed);
+        self.known.lock().values_mut().for_each(|it| it.acknowledged = None);
+        self.node.partition_locks().iter().for_each(|handle| handle.state.lock().backlog = None);
+        self.usage.backlog_bytes.store(0, Relaxed);
     }
 
     /// Whether a node of this cluster has pulled changes for a standby within this time.
-    pub fn has_fed(&self, standby: u64, within: Duration) -> bool {
-        let known = self.followers.known.lock();
-        known.get(&standby).is_some_and(|it| it.sent > 0 && self.clock.mono().since(it.heard_at) <= within)
+    pub(crate) fn has_fed(&self, standby: u64, within: Duration) -> bool {
+        let known = self.known.lock();
+        known
+            .get(&standby)
+            .is_some_and(|it| it.sent > 0 && self.node.clock.mono().since(it.heard_at) <= within)
     }
 
     /// Whether a standby has told this node that it has stored all changes up to a cut.
-    pub fn has_standby_stored(&self, standby: u64, cut: u64) -> bool {
-        self.followers.known.lock().get(&standby).is_some_and(|it| it.client.is_some() && it.stored >= cut)
+    pub(crate) fn has_standby_stored(&self, standby: u64, cut: u64) -> bool {
+        self.known.lock().get(&standby).is_some_and(|it| it.client.is_some() && it.stored >= cut)
     }
 
     /// The followers that this node feeds.
-    pub(crate) fn follower_infos(&self) -> Vec<FollowerInfo> {
-        let present = self.memory.data.clock.get();
+    pub(crate) fn infos(&self) -> Vec<FollowerInfo> {
+        let present = self.usage.data.clock.get();
         let lag = |cut: u64| (cut > 0).then(|| present.saturating_sub(cut) * CUT_PERIOD.as_millis() as u64);
-        let known = self.followers.known.lock();
+        let known = self.known.lock();
         known
             .values()
             .filter_map(|it| Some(FollowerInfo { address: it.client.clone()?.1, lag_ms: lag(it.reached) }))

@@ -2,9 +2,9 @@
 //!
 //! While it is active the fast paths are closed, since they do not time single commands.
 
-use crate::shared::Shared;
 use crate::shared::hot_keys::HotKeys;
 use crate::shared::shortcuts::Reason;
+use crate::shared::telemetry::Telemetry;
 use commands::info::{CpuInfo, HotKeysInfo, InfoData};
 use commands::top_keys::tracking::{Cost, Options, Report};
 use commands::{Args, Command};
@@ -46,11 +46,11 @@ impl Tracking {
     }
 }
 
-impl Shared {
-    /// Whether every command must be passed to [`Shared::track_hot_keys`].
+impl Telemetry {
+    /// Whether every command must be passed to [`Telemetry::track_hot_keys`].
     #[inline]
     pub(crate) fn is_tracking_hot_keys(&self) -> bool {
-        self.shortcuts.has(Reason::HotKeyTracking)
+        self.node.shortcuts.has(Reason::HotKeyTracking)
     }
 
     /// Counts a command that began at `started` and has just written a reply of `reply_bytes`.
@@ -62,25 +62,25 @@ impl Shared {
         started: Mono,
         reply_bytes: usize,
     ) {
-        let ended = self.clock.mono();
+        let ended = self.node.clock.mono();
         let nanos = ended.0 - started.0;
         let keys: Vec<&[u8]> = command.key_positions(args).filter_map(|at| args.get(at)).collect();
-        if let Some(tracking) = self.telemetry.tracking.lock().as_mut().filter(|it| it.stopped.is_none()) {
+        if let Some(tracking) = self.tracking.lock().as_mut().filter(|it| it.stopped.is_none()) {
             tracking.add(&keys, Cost { nanos, bytes: (request_bytes(args) + reply_bytes) as u64 });
-            tracking.overhead += self.clock.mono().since(ended);
+            tracking.overhead += self.node.clock.mono().since(ended);
         }
     }
 
     /// See [`commands::host::Host::replace_hot_key_tracking`].
     pub(crate) fn replace_hot_key_tracking(&self, options: Option<Options>) -> bool {
         let started = self.clock_and_cpu();
-        let mut tracking = self.telemetry.tracking.lock();
+        let mut tracking = self.tracking.lock();
         if self.is_tracking_hot_keys() {
             return false;
         }
         *tracking = options.map(|options| Tracking {
             options,
-            started_at: self.clock.wall(),
+            started_at: self.node.clock.wall(),
             started,
             stopped: None,
             random: Random::system(),
@@ -89,37 +89,37 @@ impl Shared {
             by_bytes: HotKeys::default(),
             overhead: Duration::ZERO,
         });
-        self.shortcuts.set(Reason::HotKeyTracking, tracking.is_some());
+        self.node.shortcuts.set(Reason::HotKeyTracking, tracking.is_some());
         true
     }
 
     /// Stops measuring; false if it was not active.
     pub(crate) fn stop_hot_key_tracking(&self) -> bool {
         let stopped = self.clock_and_cpu();
-        let mut tracking = self.telemetry.tracking.lock();
+        let mut tracking = self.tracking.lock();
         if let Some(tracking) = &mut *tracking {
             tracking.stopped.get_or_insert(stopped);
         }
-        self.shortcuts.set(Reason::HotKeyTracking, false)
+        self.node.shortcuts.set(Reason::HotKeyTracking, false)
     }
 
     /// Stops measuring once the DURATION is over.
     pub(crate) fn time_out_hot_key_tracking(&self, now: Mono) {
         let is_over = |it: &Tracking| it.options.duration.is_some_and(|limit| it.started.0 + limit <= now);
-        if self.is_tracking_hot_keys() && self.telemetry.tracking.lock().as_ref().is_some_and(is_over) {
+        if self.is_tracking_hot_keys() && self.tracking.lock().as_ref().is_some_and(is_over) {
             self.stop_hot_key_tracking();
         }
     }
 
     pub(super) fn hot_keys_info(&self) -> Option<HotKeysInfo> {
-        let tracking = self.telemetry.tracking.lock();
+        let tracking = self.tracking.lock();
         tracking.as_ref().map(|it| HotKeysInfo { is_active: it.stopped.is_none(), overhead: it.overhead })
     }
 
     /// The results so far.
     pub(crate) fn hot_key_report(&self) -> Option<Report> {
         let now = self.clock_and_cpu();
-        let tracking = self.telemetry.tracking.lock();
+        let tracking = self.tracking.lock();
         let it = tracking.as_ref()?;
         let (from, before) = &it.started;
         let (to, after) = it.stopped.as_ref().unwrap_or(&now);
@@ -137,8 +137,8 @@ impl Shared {
 
     fn clock_and_cpu(&self) -> (Mono, CpuInfo) {
         let mut info = InfoData::default();
-        self.platform.complete_info(&mut info);
-        (self.clock.mono(), info.cpu)
+        self.node.platform.complete_info(&mut info);
+        (self.node.clock.mono(), info.cpu)
     }
 }
 

@@ -4,7 +4,7 @@
 //! smallest, whose count becomes its error. Only the count beyond the error is reported, so a key that is
 //! seen once does not look hot. Counts decay to about a third in ten seconds, and so measure a rate.
 
-use crate::shared::Shared;
+use crate::shared::telemetry::Telemetry;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -96,13 +96,13 @@ impl HotKeys {
 /// Sampling interval for reads outside the workers.
 const READS_PER_SAMPLE: u64 = 64;
 
-impl Shared {
+impl Telemetry {
     /// Samples a read by a caller outside the workers.
     pub(crate) fn sample_outside(&self, key: &[u8], now: Mono) {
-        let read = self.telemetry.reads_outside.fetch_add(1, Ordering::Relaxed);
+        let read = self.reads_outside.fetch_add(1, Ordering::Relaxed);
         // Not every 64th: a client that repeats a pattern would always be sampled at the same point.
         if mix64(read).is_multiple_of(READS_PER_SAMPLE)
-            && let Some(outside) = self.telemetry.hot_keys.last()
+            && let Some(outside) = self.hot_keys.last()
         {
             outside.lock().add(key, READS_PER_SAMPLE as f64, now);
         }
@@ -110,9 +110,9 @@ impl Shared {
 
     /// The keys that clients of all workers ask for most.
     pub(crate) fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        let now = self.clock.mono();
+        let now = self.node.clock.mono();
         let mut rates: HashMap<Vec<u8>, f64> = HashMap::new();
-        for worker in &self.telemetry.hot_keys {
+        for worker in &self.hot_keys {
             for (key, rate) in worker.lock().rates(now) {
                 *rates.entry(key.to_vec()).or_default() += rate;
             }

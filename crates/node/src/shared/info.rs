@@ -14,41 +14,43 @@ impl Shared {
     /// The facts of INFO that the node knows, completed by the platform.
     pub fn info(&self) -> InfoData {
         let mut figures = Totals::default();
-        self.partition_locks().iter().for_each(|handle| figures.add(&mut handle.state.lock()));
+        self.node.partition_locks().iter().for_each(|handle| figures.add(&mut handle.state.lock()));
         self.info_with(figures)
     }
 
     pub(crate) fn info_with(&self, figures: Totals) -> InfoData {
         let mut info = InfoData::default();
-        let routing = self.routing();
-        let now = self.clock.mono();
+        let routing = self.node.routing();
+        let now = self.node.clock.mono();
         info.server.uptime = now.since(self.started);
-        info.server.now = self.clock.wall();
-        info.server.tcp_port = self.config.resp_port;
-        info.server.io_threads_active = self.config.workers > 1;
+        info.server.now = self.node.clock.wall();
+        info.server.tcp_port = self.node.config.resp_port;
+        info.server.io_threads_active = self.node.config.workers > 1;
         info.memory.dataset = figures.data_bytes;
-        info.memory.compression = self.compression.info(figures.compressed, self.limits().compression);
-        info.memory.in_transit = self.transit_bytes_beside(figures.data_bytes);
-        info.memory.is_defragmenting = self.defrag.lock().is_under_way();
+        info.memory.compression =
+            self.memory.compression.info(figures.compressed, self.node.limits().compression);
+        info.memory.in_transit = self.memory.usage.transit_bytes_beside(figures.data_bytes);
+        info.memory.is_defragmenting = self.memory.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
         info.memory.script_bytes = self.scripts.lock().bytes;
         info.memory.index_bytes.clone_from(&figures.index_bytes);
-        (0..self.config.workers).for_each(|worker| self.memory.of_worker(worker).add_to(&mut info.memory));
+        (0..self.node.config.workers)
+            .for_each(|worker| self.memory.usage.of_worker(worker).add_to(&mut info.memory));
         let (libraries, functions) = self.libraries.current().counts();
         (info.memory.libraries, info.memory.functions) = (libraries as u64, functions as u64);
         self.fill_clients(&mut info);
         (info.clients.blocking_keys, info.clients.blocking_keys_on_nokey) = figures.blocking_keys;
         self.fill_stats(&mut info);
         info.transactions = commands::info::TransactionsInfo {
-            total: self.stats.total(Counter::Transactions),
-            rounds: self.stats.total(Counter::TransactionRounds),
-            waits: self.stats.total(Counter::TransactionWaits),
-            retries: self.stats.total(Counter::TransactionRetries),
-            recoveries: self.stats.total(Counter::TransactionRecoveries),
+            total: self.node.stats.total(Counter::Transactions),
+            rounds: self.node.stats.total(Counter::TransactionRounds),
+            waits: self.node.stats.total(Counter::TransactionWaits),
+            retries: self.node.stats.total(Counter::TransactionRetries),
+            recoveries: self.node.stats.total(Counter::TransactionRecoveries),
             ..figures.transactions
         };
-        info.requests = self.requests_info();
-        info.hot_keys = self.hot_keys_info();
+        info.requests = self.telemetry.requests_info();
+        info.hot_keys = self.telemetry.hot_keys_info();
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
         info.replication.replicas_per_write = self.fewest_replicas() as usize;
@@ -62,7 +64,7 @@ impl Shared {
         self.add_cluster_keys(&mut info.keyspace, &figures, &routing);
         info.stores = self.store_infos(&figures);
         info.persistence.record_counters = figures.record_counters;
-        self.platform.complete_info(&mut info);
+        self.node.platform.complete_info(&mut info);
         info
     }
 
@@ -70,7 +72,7 @@ impl Shared {
         let clients = self.clients.records.lock();
         info.clients.connected = clients.len() as u64;
         info.clients.blocked = self.clients.waiting_clients().len() as u64;
-        info.clients.maxclients = self.platform.limits().clients_max as u64;
+        info.clients.maxclients = self.node.platform.limits().clients_max as u64;
         for ClientInfo { buffers, flags, watching, .. } in clients.values().map(|record| &record.info) {
             info.clients.input_buffer_max = info.clients.input_buffer_max.max(buffers.query as u64);
             info.clients.output_buffer_max = info.clients.output_buffer_max.max(buffers.reply as u64);
@@ -83,7 +85,7 @@ impl Shared {
 
     fn fill_stats(&self, info: &mut InfoData) {
         let stats = &mut info.stats;
-        let total = |counter| self.stats.total(counter);
+        let total = |counter| self.node.stats.total(counter);
         stats.connections_received = total(Counter::Connections);
         stats.rejected_connections = total(Counter::RejectedConnections);
         stats.commands_processed = total(Counter::Commands);
@@ -131,7 +133,7 @@ impl Shared {
 
     /// Statistics of the syncs that this node has sent.
     pub fn syncs(&self) -> SyncInfo {
-        let total = |counter| self.stats.total(counter);
+        let total = |counter| self.node.stats.total(counter);
         SyncInfo {
             by_backlog: total(Counter::BacklogSyncs),
             by_difference: total(Counter::DifferenceSyncs),
@@ -145,9 +147,9 @@ impl Shared {
         let own = &mut info.hypercache;
         own.feature_level = routing.map.feature_level().number().into();
         let map = &routing.map;
-        let counts = map.counts_of(self.me());
-        own.node_id = self.me().0;
-        own.node_name.clone_from(&self.config.name);
+        let counts = map.counts_of(self.node.me());
+        own.node_id = self.node.me().0;
+        own.node_name.clone_from(&self.node.config.name);
         own.epoch = map.version.0;
         own.nodes = map.members.len() as u64;
         own.nodes_up = map.members.values().filter(|member| member.is_alive()).count() as u64;
@@ -157,34 +159,35 @@ impl Shared {
         own.partitions_learner = counts.learner as u64;
         own.partitions_lost = map.assignments.iter().filter(|assignment| assignment.is_lost).count() as u64;
         own.partitions_unavailable = map.unavailable().count() as u64;
-        own.last_copies_lost = self.stats.total(Counter::LastCopiesLost);
-        own.older_copies_discarded = self.stats.total(Counter::OlderCopiesDiscarded);
+        own.last_copies_lost = self.node.stats.total(Counter::LastCopiesLost);
+        own.older_copies_discarded = self.node.stats.total(Counter::OlderCopiesDiscarded);
         own.replication_factor = u64::from(map.replication_factor);
-        own.acks = if self.config.wait_for_in_sync { "insync" } else { "primary" }.to_owned();
-        own.lease_held = self.may_serve(now);
-        own.lease_remaining_ms = self.lease.until().since(now).as_millis().try_into().unwrap_or(u64::MAX);
-        own.quorum_lost = self.serving.is_cut_off() && !own.lease_held;
-        own.stale_reads = self.stats.total(Counter::StaleReads);
-        own.replica_reads = self.stats.total(Counter::ReplicaReads);
-        own.replica_reads_forwarded = self.stats.total(Counter::ReplicaReadsForwarded);
-        own.replica_read_waits = self.stats.total(Counter::ReplicaReadWaits);
-        own.doubts_resolved = self.stats.total(Counter::DoubtsResolved);
-        own.forwarded_commands = self.stats.total(Counter::Forwarded);
+        own.acks = if self.node.config.wait_for_in_sync { "insync" } else { "primary" }.to_owned();
+        own.lease_held = self.node.may_serve(now);
+        own.lease_remaining_ms =
+            self.node.lease.until().since(now).as_millis().try_into().unwrap_or(u64::MAX);
+        own.quorum_lost = self.node.serving.is_cut_off() && !own.lease_held;
+        own.stale_reads = self.node.stats.total(Counter::StaleReads);
+        own.replica_reads = self.node.stats.total(Counter::ReplicaReads);
+        own.replica_reads_forwarded = self.node.stats.total(Counter::ReplicaReadsForwarded);
+        own.replica_read_waits = self.node.stats.total(Counter::ReplicaReadWaits);
+        own.doubts_resolved = self.node.stats.total(Counter::DoubtsResolved);
+        own.forwarded_commands = self.node.stats.total(Counter::Forwarded);
     }
 
     pub(crate) fn cluster_view(&self, offset: u64) -> ClusterView {
-        let routing = self.routing();
+        let routing = self.node.routing();
         let map = &routing.map;
         // Witnesses are hidden from clients.
         let members: Vec<_> = map.members.values().filter(|member| !member.is_witness()).collect();
         let index_of = |node: NodeId| members.iter().position(|other| other.node == node);
         // A node knows its own port a moment before the map does.
-        let shard_port_of = |node| match node == self.me() {
-            true => self.platform.advertised_shard_port(),
+        let shard_port_of = |node| match node == self.node.me() {
+            true => self.node.platform.advertised_shard_port(),
             false => map.shard_port_of(node),
         };
         let nodes = members.iter().map(|member| {
-            let mut health = self.platform.health(member.node);
+            let mut health = self.node.platform.health(member.node);
             if member.state == MemberState::Down {
                 health = NodeHealth::Down;
             }
@@ -201,7 +204,7 @@ impl Shared {
                 http_port: member.http.port(),
                 health,
                 epoch: map.version.0,
-                replication_offset: if member.node == self.me() { offset } else { 0 },
+                replication_offset: if member.node == self.node.me() { offset } else { 0 },
                 ..ClusterNode::default()
             }
         });
@@ -217,13 +220,13 @@ impl Shared {
         });
         ClusterView {
             nodes: nodes.collect(),
-            myself: index_of(self.me()).unwrap_or(0),
+            myself: index_of(self.node.me()).unwrap_or(0),
             ranges: ranges.collect(),
             epoch: map.version.0,
             ok: map.is_bootstrapped()
                 && map.unavailable().next().is_none()
-                && self.may_serve(self.clock.mono()),
-            is_serving: map.is_alive(self.me()) && !self.serving.is_cut_off() && !self.is_fenced(),
+                && self.node.may_serve(self.node.clock.mono()),
+            is_serving: map.is_alive(self.node.me()) && !self.node.serving.is_cut_off() && !self.is_fenced(),
             ..ClusterView::default()
         }
     }

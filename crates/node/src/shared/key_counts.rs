@@ -18,7 +18,7 @@ impl Shared {
     /// The answer to [`crate::wire::query::Query::KeyCounts`].
     pub(crate) fn count_keys(&self) -> Value {
         let mut copies = Vec::new();
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             let state = handle.state.lock();
             if state.has_whole_copy() {
                 let head = [i64::from(handle.id.0), i64::from(matches!(state.role, Role::Primary(_)))];
@@ -33,7 +33,7 @@ impl Shared {
     /// The number of keys in each complete copy that this node has, with or without a role.
     pub fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
         let mut copies = Vec::new();
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             let state = handle.state.lock();
             if state.is_whole() == Some(true) {
                 copies.push((handle.id, state.store.lens().map(|(_, keys, _)| keys).sum()));

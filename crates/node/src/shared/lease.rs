@@ -4,7 +4,6 @@ use crate::base::{Delivery, ReplyTo};
 use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Shared};
 use std::sync::atomic::{AtomicBool, Ordering};
-use stdx::{Mono, planted};
 
 /// What decides, beside the lease, whether this node serves.
 #[derive(Default)]
@@ -37,79 +36,68 @@ impl Shared {
     /// See [`Shared::set_loading`].
     #[inline]
     pub(crate) fn is_loading(&self) -> bool {
-        self.shortcuts.has(Reason::Loading)
+        self.node.shortcuts.has(Reason::Loading)
     }
 
     /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
     pub fn fence(&self) {
-        self.serving.is_fenced.store(true, Ordering::SeqCst);
-        self.lease.revoke();
-        self.serving.is_sole_member.store(false, Ordering::SeqCst);
+        self.node.serving.is_fenced.store(true, Ordering::SeqCst);
+        self.node.lease.revoke();
+        self.node.serving.is_sole_member.store(false, Ordering::SeqCst);
         self.give_up_replies();
-        self.changed();
+        self.node.changed();
     }
 
     /// Fails the replies that wait for replicas or the disk as unconfirmed.
     pub(crate) fn give_up_replies(&self) {
-        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
-        for handle in self.partition_locks().iter() {
+        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> =
+            (0..self.node.config.workers).map(|_| Vec::new()).collect();
+        for handle in self.node.partition_locks().iter() {
             for (reply_to, wrote) in handle.state.lock().give_up_replies() {
                 mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
             }
         }
         for (worker, deliveries) in mail.into_iter().enumerate() {
-            self.post(worker, Mail::Deliver(deliveries));
+            self.node.post(worker, Mail::Deliver(deliveries));
         }
     }
 
     /// Asks full nodes to take replicas without waiting for a down member: this stopping node has the last.
     pub fn ask_for_copies(&self) {
-        self.post(0, Mail::AskForCopies);
+        self.node.post(0, Mail::AskForCopies);
     }
 
     /// Makes the [`crate::Coordinator`] hand over every partition that has a replica, before shutdown.
     pub fn hand_over_all(&self) {
-        self.serving.hands_over_all.store(true, Ordering::Release);
-    }
-
-    /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
-    pub fn may_serve(&self, now: Mono) -> bool {
-        self.lease.holds(now)
-            || self.serving.is_sole_member.load(Ordering::Acquire)
-            || planted("serve-without-lease")
-    }
-
-    /// Whether the lease still held at `after`, a time after a command ran; if not, its reads may be stale.
-    pub(crate) fn may_still_serve(&self, after: Mono) -> bool {
-        self.lease.has_lasted(after) || self.may_serve(after) || planted("check-the-lease-first")
+        self.node.serving.hands_over_all.store(true, Ordering::Release);
     }
 
     /// Sets whether the lease is considered lost. Commands are then refused at once instead of deferred, and
     /// stale reads are served if they are enabled.
     pub fn set_cut_off(&self, is_cut_off: bool) {
-        if self.serving.is_cut_off.swap(is_cut_off, Ordering::AcqRel) != is_cut_off {
+        if self.node.serving.is_cut_off.swap(is_cut_off, Ordering::AcqRel) != is_cut_off {
             if is_cut_off {
                 self.give_up_replies();
             }
-            self.changed();
+            self.node.changed();
         }
     }
 
     /// Whether [`Shared::fence`] was called.
     pub fn is_fenced(&self) -> bool {
-        self.serving.is_fenced.load(Ordering::SeqCst)
+        self.node.serving.is_fenced.load(Ordering::SeqCst)
     }
 
     /// While data is being loaded, most commands are refused with LOADING. Loads may be nested.
     pub fn set_loading(&self, loading: bool) {
-        let mut loads = self.serving.loads.lock();
+        let mut loads = self.node.serving.loads.lock();
         *loads = if loading { *loads + 1 } else { loads.saturating_sub(1) };
-        self.shortcuts.set(Reason::Loading, *loads > 0);
+        self.node.shortcuts.set(Reason::Loading, *loads > 0);
     }
 
     /// Exempts the connection that is about to be accepted with this socket from LOADING, ACLs, `maxclients`
     /// and `rename-command`. The process itself must hold the other end.
     pub fn expect_loader(&self, fd: i32) {
-        self.serving.loader_sockets.lock().insert(fd);
+        self.node.serving.loader_sockets.lock().insert(fd);
     }
 }

@@ -58,6 +58,6 @@ impl Shared {
         // Set the flag first: partitions that are created meanwhile read it.
         self.listeners.has_any.store(on, Ordering::SeqCst);
         let set = |handle: PartitionHandle<'_>| handle.state.lock().invalidations = on.then(Box::default);
-        self.partition_locks().iter().for_each(set);
+        self.node.partition_locks().iter().for_each(set);
     }
 }

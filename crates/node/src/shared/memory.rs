@@ -13,9 +13,10 @@ mod workers;
 pub use self::reservations::Reservation;
 use self::reservations::Reservations;
 use self::workers::WorkerMemory;
-use crate::base::Limits;
 use crate::partition::data_meter::DataMeter;
-use crate::shared::{Shared, Waker};
+use crate::shared::eviction::EXCESS_SHARE;
+use crate::shared::local_node::LocalNode;
+use crate::shared::{Room, Waker};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 use stdx::{Mono, planted};
-use store::Garbage;
+use store::compression::Compressor;
 
 /// A request or reply above this size is large: it may have to wait for memory.
 pub const LARGE_BYTES: usize = 256 * 1024;
@@ -46,17 +47,25 @@ pub(crate) const LONG_TRANSACTION: Duration = Duration::from_millis(250);
 const LEARNER_STALL_MAX: Duration = Duration::from_millis(500);
 
 /// The memory accounting of a node.
-pub(crate) struct Memory {
+pub(crate) struct Usage {
+    node: Arc<LocalNode>,
     pub(crate) data: Arc<DataMeter>,
     pub(crate) evictor_bytes: AtomicU64,
-    overhead_bytes: AtomicU64,
+    /// Its dictionaries count like data.
+    pub(super) compressor: Arc<Compressor>,
+    /// What running backups and the backlogs of followers held at their last count.
+    pub(crate) backup_bytes: AtomicU64,
+    pub(crate) backlog_bytes: AtomicU64,
+    /// What followers may keep allocated beside that, without counting as overhead.
+    pub(crate) idle_backlog_bytes: AtomicU64,
+    pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
     /// Bytes in each worker's buffers; `u64::MAX` if unknown.
     buffered_bytes: Box<[AtomicU64]>,
     workers: Box<[WorkerMemory]>,
     /// `maxmemory-clients`.
-    transit_limit: AtomicU64,
+    pub(super) transit_limit: AtomicU64,
     part_bytes: AtomicUsize,
     /// Separate queues for local clients and forwarded requests. A client keeps its reservation while its
     /// request waits for one at another node: with a single queue, two nodes could deadlock.
@@ -64,15 +73,20 @@ pub(crate) struct Memory {
     peer_reservations: Arc<Reservations>,
 }
 
-impl Memory {
-    pub(crate) fn new(workers: usize) -> Memory {
-        Memory {
+impl Usage {
+    pub(crate) fn new(node: &Arc<LocalNode>) -> Usage {
+        Usage {
+            node: Arc::clone(node),
             data: Arc::new(DataMeter::new()),
             evictor_bytes: AtomicU64::new(0),
+            compressor: Arc::default(),
+            backup_bytes: AtomicU64::new(0),
+            backlog_bytes: AtomicU64::new(0),
+            idle_backlog_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
-            workers: (0..workers).map(|_| WorkerMemory::default()).collect(),
-            buffered_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
+            workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
+            buffered_bytes: (0..node.config.workers).map(|_| AtomicU64::new(0)).collect(),
             transit_limit: AtomicU64::new(0),
             part_bytes: LARGE_BYTES.into(),
             client_reservations: Arc::default(),
@@ -107,87 +121,63 @@ impl Memory {
         let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
         self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
     }
-}
 
-impl Shared {
-    /// Applies the memory limits.
-    pub(crate) fn set_memory_limits(&self, limits: &Limits) {
-        let is_new = self.memory.data.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max;
-        if is_new {
-            self.count_exactly();
-        }
-        self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
-        let is_on = limits.has_budget() || self.eviction.has_store_policies();
-        if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
-            self.partition_locks().iter().for_each(|handle| handle.state.lock().recount_data());
-        }
-        self.compression.follow_limits(limits);
-        if is_new {
-            self.credits.limit_set_at.store(self.clock.mono().0, Relaxed);
-            let used = self.memory_kept();
-            self.credits.revoke();
-            let keeps_some =
-                (self.memory.overhead_bytes.load(Relaxed) + 1..used).contains(&limits.memory_bytes_max);
-            let evicts =
-                limits.eviction != store::eviction::Policy::NoEviction || self.eviction.has_store_policies();
-            self.credits.descend_from(
-                if keeps_some
-                    && evicts
-                    && self.routing().has_partners()
-                    && !planted("lower-the-limit-at-once")
-                {
-                    used
-                } else {
-                    0
-                },
-            );
+    /// The memory state without evicting. Bytes waiting for lazy free cause no eviction and no refusal.
+    pub(crate) fn room_at_hand(&self, limit: u64) -> Room {
+        match limit.checked_sub(self.kept_bytes()) {
+            None => Room::None,
+            Some(free)
+                if self.node.platform.discarded_bytes() > free.saturating_add(limit / EXCESS_SHARE) =>
+            {
+                Room::Soon
+            }
+            Some(_) => Room::Enough,
         }
     }
 
     /// What counts against `maxmemory`: data and overhead.
-    pub(crate) fn memory_kept(&self) -> u64 {
+    pub(crate) fn kept_bytes(&self) -> u64 {
         if planted("evict-for-what-is-in-transit") {
-            return self.memory_allocated();
+            return self.allocated_bytes();
         }
-        self.memory.data.bytes.load(Relaxed)
-            + self.bytes_beside_data()
-            + self.memory.overhead_bytes.load(Relaxed)
+        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
     }
 
     /// What is counted exactly, but in no partition.
     #[inline]
     fn bytes_beside_data(&self) -> u64 {
-        self.memory.evictor_bytes.load(Relaxed) + self.compression.compressor.dictionary_bytes()
+        self.evictor_bytes.load(Relaxed) + self.compressor.dictionary_bytes()
     }
 
     /// What is allocated and not about to be freed, staged beside the data, or kept for followers or the trainer.
-    fn memory_allocated(&self) -> u64 {
+    fn allocated_bytes(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
-        let discarded = self.platform.discarded_bytes();
-        self.platform
+        let discarded = self.node.platform.discarded_bytes();
+        self.node
+            .platform
             .memory_used()
             .unwrap_or(0)
-            .saturating_sub(discarded + self.uncounted_bytes() + self.followers.bytes.load(Relaxed))
-            .saturating_sub(self.compression.compressor.sample_bytes())
+            .saturating_sub(discarded + self.uncounted_bytes() + self.backlog_bytes.load(Relaxed))
+            .saturating_sub(self.compressor.sample_bytes())
     }
 
     /// Memory in transit now, if there is a budget for it.
     pub(crate) fn transit_bytes(&self) -> u64 {
-        self.transit_bytes_beside(self.memory.data.bytes.load(Relaxed))
+        self.transit_bytes_beside(self.data.bytes.load(Relaxed))
     }
 
     /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
-        let others = self.bytes_beside_data() + self.memory.overhead_bytes.load(Relaxed);
-        self.memory_allocated().saturating_sub(data_bytes + others)
+        let others = self.bytes_beside_data() + self.overhead_bytes.load(Relaxed);
+        self.allocated_bytes().saturating_sub(data_bytes + others)
     }
 
     /// How much may be in transit before clients have to wait; `u64::MAX` without a limit.
-    pub fn transit_budget(&self) -> u64 {
-        match (self.memory.transit_limit.load(Relaxed), self.memory.limit()) {
+    pub(crate) fn transit_budget(&self) -> u64 {
+        match (self.transit_limit.load(Relaxed), self.limit()) {
             (0, 0) => u64::MAX,
             (0, limit) => {
-                let free = limit.saturating_sub(self.memory_kept());
+                let free = limit.saturating_sub(self.kept_bytes());
                 (limit / BUDGET_SHARE).max(BUDGET_BYTES_MIN) + free.min(limit / BORROWED_SHARE)
             }
             (transit_limit, _) => transit_limit,
@@ -197,8 +187,8 @@ impl Shared {
     /// How much may be in transit before clients that cannot be made to wait are disconnected. Reservations
     /// beyond the budget come on top.
     pub(crate) fn transit_ceiling(&self) -> u64 {
-        let more = match self.memory.transit_limit.load(Relaxed) {
-            0 => self.memory.limit() / BORROWED_SHARE,
+        let more = match self.transit_limit.load(Relaxed) {
+            0 => self.limit() / BORROWED_SHARE,
             _ => 0,
         };
         self.transit_budget().saturating_add(more)
@@ -206,29 +196,29 @@ impl Shared {
 
     /// Bytes in transit above that ceiling.
     pub(crate) fn bytes_above_ceiling(&self) -> u64 {
-        let beyond_budget = self.memory.reserved_bytes().saturating_sub(self.transit_budget());
+        let beyond_budget = self.reserved_bytes().saturating_sub(self.transit_budget());
         self.transit_bytes().saturating_sub(self.transit_ceiling().saturating_add(beyond_budget))
     }
 
     /// Whether more may be read from a client that can only continue once it has sent everything: up to the
     /// ceiling, and without `maxmemory-clients` as long as data leaves memory free.
     pub(crate) fn has_room_for_input(&self) -> bool {
-        let free = match self.memory.transit_limit.load(Relaxed) {
-            0 => self.memory.limit().saturating_sub(self.memory_kept()),
+        let free = match self.transit_limit.load(Relaxed) {
+            0 => self.limit().saturating_sub(self.kept_bytes()),
             _ => 0,
         };
-        self.transit_bytes().saturating_sub(self.memory.reserved_bytes()) <= self.transit_ceiling().max(free)
+        self.transit_bytes().saturating_sub(self.reserved_bytes()) <= self.transit_ceiling().max(free)
     }
 
     /// Reserves `bytes` for a large request or reply, all its copies included; `None` if there is plenty of
     /// memory. `waker` is called if the reservation is granted later.
-    pub fn reserve(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
-        self.reserve_in(&self.memory.client_reservations, bytes, waker)
+    pub(crate) fn reserve(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
+        self.reserve_in(&self.client_reservations, bytes, waker)
     }
 
-    /// Like [`Shared::reserve`], for a request that another node forwards.
+    /// Like [`Usage::reserve`], for a request that another node forwards.
     pub(crate) fn reserve_for_peer(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
-        self.reserve_in(&self.memory.peer_reservations, bytes, waker)
+        self.reserve_in(&self.peer_reservations, bytes, waker)
     }
 
     fn reserve_in(
@@ -251,24 +241,21 @@ impl Shared {
     }
 
     /// Recounts all partitions, to catch unreported changes, and estimates the overhead. Runs at ~20 Hz.
-    pub(crate) fn survey_memory(&self, now: Mono) {
-        self.choose_counting_step();
+    pub(crate) fn survey(&self, now: Mono) {
         let is_short = self.transit_bytes() > self.transit_budget();
-        let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
+        let workers = self.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
         let mut buffered = workers.fold(
-            self.memory.reserved_bytes()
-                + self.backups.bytes.load(Relaxed)
-                + self.followers.idle_bytes.load(Relaxed),
+            self.reserved_bytes() + self.backup_bytes.load(Relaxed) + self.idle_backlog_bytes.load(Relaxed),
             u64::saturating_add,
         );
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             // A long command holds the lock, and may use any amount of memory.
             let Some(mut state) = handle.state.try_lock_for(Duration::from_millis(1)) else {
                 buffered = u64::MAX;
                 break;
             };
             state.recount_data();
-            state.resize_backlog(self.memory.limit());
+            state.resize_backlog(self.limit());
             if let Some(primary) = state.primary().filter(|_| is_short) {
                 primary.drop_stalled_learners(now - LEARNER_STALL_MAX);
             }
@@ -280,23 +267,15 @@ impl Shared {
                 (state.record_bytes() + state.store.snapshot_bytes()) as u64
             });
         }
-        if self.longest_turn(now) > LONG_TRANSACTION {
+        if self.node.longest_turn(now) > LONG_TRANSACTION {
             buffered = u64::MAX;
         }
-        let rest = self
-            .memory_allocated()
-            .saturating_sub(self.memory.data.bytes.load(Relaxed) + self.bytes_beside_data());
-        self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
-        for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
+        let rest =
+            self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
+        self.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
+        for queue in [&self.client_reservations, &self.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
             queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
-        }
-    }
-
-    /// Frees what changes have left behind, here if that is quick. No partition must be locked.
-    pub(crate) fn free(&self, garbage: Garbage) {
-        if garbage.is_slow_to_free() {
-            self.platform.discard(garbage);
         }
     }
 }
@@ -307,7 +286,7 @@ mod tests {
 
     #[test]
     fn only_what_lasts_and_is_in_no_buffer_is_overhead() {
-        let memory = Memory::new(1);
+        let memory = Usage::new(&crate::shared::testing::node(1).node);
         let mut now = Mono(0);
         let mut after = |seconds: u32, rest, transit| {
             for _ in 0..20 * seconds + 1 {

@@ -65,7 +65,7 @@ impl Pipe {
     /// Connects to a worker as the user of this name, for the client at `peer`.
     pub fn open(shared: Arc<Shared>, worker: usize, user: &[u8], peer: SocketAddr) -> Pipe {
         let channel = Arc::new(Channel { user: user.to_vec(), peer, state: Mutex::default() });
-        Pipe { worker: worker % shared.mailboxes.len(), shared, channel }
+        Pipe { worker: worker % shared.node.config.workers, shared, channel }
     }
 
     /// The command names that the node knows.
@@ -111,7 +111,7 @@ impl Pipe {
 
     /// Tells the worker of progress, so that a client that is reading a long reply does not count as stalled.
     pub fn notify(&self) {
-        self.shared.post(self.worker, Mail::Pipe(Arc::clone(&self.channel)));
+        self.shared.node.post(self.worker, Mail::Pipe(Arc::clone(&self.channel)));
     }
 }
 

@@ -87,7 +87,7 @@ impl Shared {
     /// Whether the wall clock has stepped past what running leases promise. Until they have run out, replicas
     /// may answer with keys that have expired by `wall`, so no command may report those as missing.
     pub(crate) fn has_stepped_past_leases(&self, wall: Wall) -> bool {
-        let now = self.clock.mono();
+        let now = self.node.clock.mono();
         self.read_leases.has_readers(now) && wall > self.read_leases.wall_max(now)
     }
 
@@ -96,8 +96,8 @@ impl Shared {
         let mut review = self.read_leases.review.lock();
         let periods = now.since(review.at).as_millis() / REVIEW_PERIOD.as_millis();
         if periods > 0 {
-            let totals =
-                [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported].map(|it| self.stats.total(it));
+            let totals = [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported]
+                .map(|it| self.node.stats.total(it));
             let waits = totals[0].saturating_sub(review.waits);
             let reads = totals[1].saturating_sub(review.reads);
             if u128::from(waits / WAITS_MAX) >= periods && waits > reads / READS_PER_WAIT_MIN {
@@ -107,7 +107,8 @@ impl Shared {
         }
         // After a step in either direction the leases run out, and the next begin from the new time.
         let has_stepped = self.read_leases.has_readers(now)
-            && (self.clock.wall().0 + STEP_MAX_MS).abs_diff(self.read_leases.wall_max(now).0) > STEP_MAX_MS;
+            && (self.node.clock.wall().0 + STEP_MAX_MS).abs_diff(self.read_leases.wall_max(now).0)
+                > STEP_MAX_MS;
         if now < review.paused_until || has_stepped {
             return None;
         }
@@ -122,7 +123,7 @@ impl Shared {
             "the lead and the end of the leases change together"
         );
         if !self.read_leases.has_readers(now) {
-            let lead_ms = (self.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
+            let lead_ms = (self.node.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
             self.read_leases.lead_ms.store(lead_ms, Ordering::Release);
         }
         self.read_leases.until.fetch_max((now + HONOURED).0, Ordering::AcqRel);
@@ -137,14 +138,14 @@ impl Shared {
     ) {
         let predecessor =
             before.filter(|it| it.epoch.0 + 1 == assignment.primary_epoch().0).and_then(|it| it.primary);
-        if assignment.primary == Some(self.me())
+        if assignment.primary == Some(self.node.me())
             && before.is_none_or(|it| it.primary_epoch() != assignment.primary_epoch())
             && assignment.replicas().any(|node| Some(node) != predecessor)
-            && self.config.wait_for_in_sync
+            && self.node.config.wait_for_in_sync
             && !planted("forget-inherited-read-leases")
         {
             let _review = self.read_leases.review.lock();
-            let now = self.clock.mono();
+            let now = self.node.clock.mono();
             self.extend_readers(now);
             state.readers = Readers::inherited(now);
         }

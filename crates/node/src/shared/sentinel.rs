@@ -13,14 +13,15 @@ const CHANNEL: &[u8] = b"+switch-master";
 /// Tells this node's subscribers of the nodes that served clients by `before`, and by `map` do not.
 pub(super) fn announce_lost_nodes(shared: &Shared, before: &ClusterMap, map: &ClusterMap) {
     let serves = |member: &&Member| member.is_alive() && !member.is_witness();
-    let Some(me) = map.member(shared.me()).filter(serves) else { return };
+    let Some(me) = map.member(shared.node.me()).filter(serves) else { return };
     let is_lost = |was: &&Member| map.member(was.node).filter(serves).is_none_or(|now| now.resp != was.resp);
     for lost in before.members.values().filter(serves).filter(is_lost) {
         let receivers = shared.registry.receivers(ChannelKind::Channel, CHANNEL, b"");
         if receivers.is_empty() || shared.is_fenced() {
             return;
         }
-        let named = shared.platform.config().into_iter().find(|(name, _)| name == "sentinel-master-name");
+        let named =
+            shared.node.platform.config().into_iter().find(|(name, _)| name == "sentinel-master-name");
         let Some((_, name)) = named.filter(|(_, name)| !name.is_empty()) else { return };
         let mut over_tls = HashSet::new();
         if let Some(port) = tls_port(map, me) {
@@ -33,7 +34,7 @@ pub(super) fn announce_lost_nodes(shared: &Shared, before: &ClusterMap, map: &Cl
             let is_tls = over_tls.contains(&(outgoing.to.worker, outgoing.to.connection));
             let text = format!("{name} {} {}", address(before, lost, is_tls), address(map, me, is_tls));
             outgoing.message = text.into_bytes().into();
-            shared.post(usize::from(outgoing.to.worker), Mail::Publish(vec![outgoing]));
+            shared.node.post(usize::from(outgoing.to.worker), Mail::Publish(vec![outgoing]));
         }
     }
 }

@@ -24,8 +24,8 @@ const SCOPE: &str = "config-scope";
 impl Shared {
     /// Every directive with the value that is in force.
     pub(crate) fn config_get(&self) -> Vec<(String, String)> {
-        let mut all = self.platform.config();
-        let map = self.map();
+        let mut all = self.node.platform.config();
+        let map = self.node.map();
         for (name, value) in all.iter_mut().filter(|_| map.is_bootstrapped()) {
             match name.as_str() {
                 REPLICATION_FACTOR => *value = map.replication_factor.to_string(),
@@ -42,19 +42,20 @@ impl Shared {
         let names: Vec<&str> = pairs.iter().map(|(name, _)| *name).collect();
         let needs_agreement = names.contains(&PASSWORD)
             && self.users.default_is_agreed()
-            && self.platform.is_cluster_wide(PASSWORD);
-        if needs_agreement && self.serving.is_cut_off() {
+            && self.node.platform.is_cluster_wide(PASSWORD);
+        if needs_agreement && self.node.serving.is_cut_off() {
             let reason = "the cluster stores the default user, and this node has no quorum to change it";
             return Err(ConfigError::Refused { name: PASSWORD.to_owned(), reason: reason.to_owned() });
         }
         self.change_settings(&names, || {
-            self.platform.config_set(pairs)?;
+            self.node.platform.config_set(pairs)?;
             if !needs_agreement && let Some((_, password)) = pairs.iter().find(|(name, _)| *name == PASSWORD)
             {
                 self.users.set_default_password(password);
             }
-            let shared =
-                pairs.iter().filter_map(|(name, value)| self.platform.config_for_other_nodes(name, value));
+            let shared = pairs
+                .iter()
+                .filter_map(|(name, value)| self.node.platform.config_for_other_nodes(name, value));
             Ok(shared.map(|(name, value)| (name, Some(value))).collect())
         })
     }
@@ -62,13 +63,13 @@ impl Shared {
     /// CONFIG UNSET on this node; returns what the others are to change.
     pub(crate) fn config_unset(&self, names: &[String]) -> Result<ClusterSettings, ConfigError> {
         self.change_settings(&names.iter().map(String::as_str).collect::<Vec<_>>(), || {
-            let names = self.platform.config_unset(names)?;
+            let names = self.node.platform.config_unset(names)?;
             if names.iter().any(|name| name == PASSWORD) {
                 self.adopt_password(None);
             }
             Ok(names
                 .into_iter()
-                .filter(|name| self.platform.is_cluster_wide(name))
+                .filter(|name| self.node.platform.is_cluster_wide(name))
                 .map(|name| (name, None))
                 .collect())
         })
@@ -80,7 +81,7 @@ impl Shared {
         if default_user::new_password(self, changes).is_some() {
             return true;
         }
-        let can = self.map().is_bootstrapped() && !self.serving.is_cut_off();
+        let can = self.node.map().is_bootstrapped() && !self.node.serving.is_cut_off();
         if !can && !changes.is_empty() {
             warn_pending("it has no quorum");
         }
@@ -98,8 +99,10 @@ impl Shared {
             }
             ended(Ok(()));
         });
-        self.platform
-            .propose(MapCommand::SetConfig(password::hashed(changes, self.map().feature_level())), answer);
+        self.node.platform.propose(
+            MapCommand::SetConfig(password::hashed(changes, self.node.map().feature_level())),
+            answer,
+        );
     }
 
     /// What was set at this node and is not in `map` yet.
@@ -110,7 +113,7 @@ impl Shared {
 
     /// Applies the settings of `map` that are new to this node.
     pub fn follow_settings(&self, map: &ClusterMap) {
-        self.compression.follow_map(map, self.me());
+        self.memory.compression.follow_map(map, self.node.me());
         if let Some(key) = map.hash_key() {
             self.hash_key.store(key, Ordering::Relaxed);
         }
@@ -130,16 +133,16 @@ impl Shared {
         change: impl FnOnce() -> Result<Vec<(String, Option<String>)>, ConfigError>,
     ) -> Result<ClusterSettings, ConfigError> {
         let mut known = self.settings.lock();
-        let mut events_at = self.events.configured_at.lock();
+        let mut events_at = self.node.events.configured_at.lock();
         let latest = known.0.values().map(|setting| setting.set_at).fold(*events_at, u64::max);
-        let set_at = self.clock.wall_us().max(latest.saturating_add(1));
+        let set_at = self.node.clock.wall_us().max(latest.saturating_add(1));
         let changes =
             change()?.into_iter().map(|(name, value)| (name, Setting { set_at, digest: None, value }));
         let changes = known.merge(&ClusterSettings(changes.collect()));
         if names.contains(&EVENTS) {
             *events_at = set_at;
             // Each worker has its own links; this client's next write must not overtake the change on them.
-            (0..self.config.workers).for_each(|worker| self.post(worker, Mail::WantEvents));
+            (0..self.node.config.workers).for_each(|worker| self.node.post(worker, Mail::WantEvents));
         }
         drop(events_at);
         if names.contains(&SCOPE) {
@@ -150,9 +153,10 @@ impl Shared {
     }
 
     fn adopt(&self, settings: &ClusterSettings) {
-        let mut events_at = self.events.configured_at.lock();
+        let mut events_at = self.node.events.configured_at.lock();
         let mut values = Vec::new();
-        for (name, setting) in settings.0.iter().filter(|(name, _)| self.platform.is_cluster_wide(name)) {
+        for (name, setting) in settings.0.iter().filter(|(name, _)| self.node.platform.is_cluster_wide(name))
+        {
             if name == EVENTS {
                 // A newer value may have come over a data link.
                 if setting.set_at < *events_at {
@@ -169,7 +173,7 @@ impl Shared {
         if values.is_empty() {
             return;
         }
-        self.platform.config_adopt(&values);
+        self.node.platform.config_adopt(&values);
         drop(events_at);
         if let Some((_, password)) = values.iter().find(|(name, _)| *name == PASSWORD) {
             self.adopt_password(*password);
@@ -181,17 +185,17 @@ impl Shared {
     /// published and whether shortcuts are open.
     pub(crate) fn reload_limits(&self) -> Limits {
         let _deriving = self.deriving.lock();
-        let limits = self.limits();
+        let limits = self.node.limits();
         // Shortcuts raise no events, so they close first.
-        self.shortcuts.follow(&limits, &self.map());
-        self.events.enable(limits.events);
+        self.node.shortcuts.follow(&limits, &self.node.map());
+        self.node.events.enable(limits.events);
         limits
     }
 
     fn settings_changed(&self) {
         self.limits_version.fetch_add(1, Ordering::Release);
         self.reload_limits();
-        self.changed();
+        self.node.changed();
     }
 }
 

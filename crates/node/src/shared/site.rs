@@ -18,8 +18,6 @@ pub(crate) const STANDBY_RESERVE_SHARE: u64 = 16;
 
 /// What this node knows of the site beside the agreed state.
 pub(crate) struct SiteState {
-    /// On a standby: the source's time up to which it has all changes, in Unix milliseconds.
-    pub(super) followed_up_to: AtomicU64,
     /// See [`Shared::replace_gaps`].
     has_gaps: AtomicBool,
     /// For each worker, the number of the last planned switch for which its writes have ended.
@@ -29,7 +27,7 @@ pub(crate) struct SiteState {
 impl SiteState {
     pub(super) fn new(workers: usize) -> SiteState {
         let stopped_for = (0..workers).map(|_| AtomicU64::new(0)).collect();
-        SiteState { followed_up_to: AtomicU64::new(0), has_gaps: false.into(), stopped_for }
+        SiteState { has_gaps: false.into(), stopped_for }
     }
 
     pub(crate) fn note_stopped(&self, worker: usize, switch: u64) {
@@ -44,18 +42,12 @@ fn data_nodes(map: &ClusterMap) -> impl Iterator<Item = &Member> {
 impl Shared {
     /// As of the last map.
     pub fn site(&self) -> Arc<Site> {
-        Arc::clone(&self.routing().site)
+        Arc::clone(&self.node.routing().site)
     }
 
     /// The lineage of the cluster's keys; `None` until all members know of lineages.
     pub fn lineage(&self) -> Option<Lineage> {
-        self.routing().lineage
-    }
-
-    /// Whether clients may not write, and keys neither expire nor are evicted.
-    #[inline]
-    pub(crate) fn is_standby(&self) -> bool {
-        self.shortcuts.has(Reason::Standby)
+        self.node.routing().lineage
     }
 
     /// Applies the site of a map that no worker routes by yet.
@@ -63,13 +55,14 @@ impl Shared {
         let site = crate::base::proposal::site_of(map);
         if site.is_syncing {
             // Its own followers must not see it half loaded.
-            self.drop_backlogs();
+            self.followers.drop_backlogs();
         }
         if site.stop == Some(Stop::Unreadable) && self.site().stop != site.stop {
             tracing::error!("{}", site.error.as_deref().unwrap_or_default());
         }
-        if self.topology.routing_version() == 0 && !stdx::planted("write-before-asking-the-standby") {
-            self.shortcuts
+        if self.node.topology.routing_version() == 0 && !stdx::planted("write-before-asking-the-standby") {
+            self.node
+                .shortcuts
                 .set(Reason::MayBeReplaced, site.source.is_none() && site.standbys().next().is_some());
         }
         // After a planned switch, the source is the former standby.
@@ -78,16 +71,17 @@ impl Shared {
             && !site.is_promoting
             && !self.site().is_linked()
         {
-            self.forget_follower(source);
+            self.followers.forget(source);
         }
         // The former source resumes behind this cut, so no write may fall into it.
         if let Some(cut) = site.branch.and_then(|it| it.first_cut) {
-            self.observe_cut(cut + 1);
+            self.cuts.observe(cut + 1);
         }
-        self.shortcuts
+        self.node
+            .shortcuts
             .set(Reason::StandbyBusy, site.is_syncing || site.is_promoting || site.switch.is_some());
-        if self.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
-            self.site_state.followed_up_to.store(0, Relaxed);
+        if self.node.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
+            self.cuts.followed_up_to.store(0, Relaxed);
             self.limits_version.fetch_add(1, Release);
         }
     }
@@ -95,30 +89,30 @@ impl Shared {
     /// Whether writes wait, because a standby may have been promoted while this node was down.
     #[inline]
     pub fn may_be_replaced(&self) -> bool {
-        self.shortcuts.has(Reason::MayBeReplaced)
+        self.node.shortcuts.has(Reason::MayBeReplaced)
     }
 
     /// Ends that wait: the standbys have answered, or have had their time.
     pub fn note_standbys_asked(&self) {
-        self.shortcuts.set(Reason::MayBeReplaced, false);
-        self.changed();
+        self.node.shortcuts.set(Reason::MayBeReplaced, false);
+        self.node.changed();
     }
 
     /// Whether this is the node that follows the source and takes the scheduled backups.
     pub fn runs_site_tasks(&self) -> bool {
         // The node that has a snapshot to load, or else the oldest process, which neither a join nor a move changes.
-        let routing = self.routing();
+        let routing = self.node.routing();
         let loader = routing.site.snapshot.as_ref().filter(|_| routing.lineage.is_some()).map(|it| it.node);
         let candidates = data_nodes(&routing.map).filter(|it| it.is_alive());
         self.knows_sites()
             && candidates
                 .min_by_key(|it| (Some(it.node.0) != loader, it.incarnation))
-                .is_some_and(|it| it.node == self.me())
+                .is_some_and(|it| it.node == self.node.me())
     }
 
     /// Whether all members can be part of a standby.
     pub fn knows_sites(&self) -> bool {
-        self.map().feature_level() >= FeatureLevel::V0_2
+        self.node.map().feature_level() >= FeatureLevel::V0_2
     }
 
     /// Other names of the cluster come out when the link is opened.
@@ -128,18 +122,18 @@ impl Shared {
         } else {
             host.parse().ok()
         };
-        self.map().members.values().any(|it| {
+        self.node.map().members.values().any(|it| {
             it.resp.port() == port
                 && ip.is_some_and(|ip| {
                     ip == it.resp.ip()
-                        || ip.is_loopback() && it.node == self.me() && !it.resp.ip().is_loopback()
+                        || ip.is_loopback() && it.node == self.node.me() && !it.resp.ip().is_loopback()
                 })
         })
     }
 
     /// Where another site reaches the nodes with data, in an order that is the same on all nodes.
     pub fn site_addresses(&self, uses_tls: bool) -> Vec<(stdx::NodeId, Address)> {
-        let map = self.map();
+        let map = self.node.map();
         let address = |it: &Member| {
             let host = map.hostname_of(it.node).map_or_else(|| it.resp.ip().to_string(), str::to_owned);
             let tls_port = map.config_of(it.node).and_then(|it| it.tls_port).filter(|_| uses_tls);
@@ -150,9 +144,9 @@ impl Shared {
 
     /// What this cluster tells another; `None` if this node's map may be out of date, or below feature level 9.
     pub fn greeting(&self) -> Option<Greeting> {
-        let routing = self.routing();
-        let lineage = routing.lineage.filter(|_| self.may_serve(self.clock.mono()))?;
-        let nodes = self.site_addresses(self.limits().replicates_over_tls).into_iter().map(|it| it.1);
+        let routing = self.node.routing();
+        let lineage = routing.lineage.filter(|_| self.node.may_serve(self.node.clock.mono()))?;
+        let nodes = self.site_addresses(self.node.limits().replicates_over_tls).into_iter().map(|it| it.1);
         Some(routing.site.greeting(lineage, nodes.take(NODES_MAX).collect()))
     }
 
@@ -166,13 +160,16 @@ impl Shared {
             }
             None => return Err("CLUSTERDOWN this node is not in touch with its cluster"),
         };
-        self.change_site(|site| site.meet(&own.lineage, other, self.clock.wall().0 / 1_000), Box::new(drop));
+        self.change_site(
+            |site| site.meet(&own.lineage, other, self.node.clock.wall().0 / 1_000),
+            Box::new(drop),
+        );
         Ok(own)
     }
 
     /// Proposes a change, which all living nodes have applied when it is answered. False if it changes nothing.
     pub fn change_site(&self, change: impl FnOnce(&mut Site), answer: ProposalAnswer) -> bool {
-        let routing = self.routing();
+        let routing = self.node.routing();
         let mut site = Site::clone(&routing.site);
         change(&mut site);
         if site == *routing.site {
@@ -183,13 +180,13 @@ impl Shared {
             return true;
         }
         let change = Change { subject: Subject::Site, replaces: false, entries: site.entries() };
-        self.platform.propose(command_of(&change, routing.map.site.version), answer);
+        self.node.platform.propose(command_of(&change, routing.map.site.version), answer);
         true
     }
 
     /// The last cut that a write through this node may be in, once all have ended for the switch with this number.
     pub fn cut_of_last_write(&self, switch: u64) -> Option<u64> {
-        self.site_state.stopped_for.iter().all(|it| it.load(Acquire) == switch).then(|| self.present_cut())
+        self.site_state.stopped_for.iter().all(|it| it.load(Acquire) == switch).then(|| self.cuts.present())
     }
 
     /// How many databases clients select by number.
@@ -199,22 +196,24 @@ impl Shared {
 
     /// What this node may hold, and how much of that is in use. The limit is 0 if there is none.
     pub fn memory_limit_and_use(&self) -> (u64, u64) {
-        (self.memory.limit(), self.memory_kept())
+        (self.memory.usage.limit(), self.memory.usage.kept_bytes())
     }
 
     /// Whether this node is part of a standby, and needs its memory for the link rather than for spare copies.
     pub(super) fn is_full_standby(&self) -> bool {
-        let limit = self.memory.limit();
-        self.is_standby() && limit > 0 && self.memory_kept() > limit - limit / STANDBY_RESERVE_SHARE
+        let limit = self.memory.usage.limit();
+        self.node.is_standby()
+            && limit > 0
+            && self.memory.usage.kept_bytes() > limit - limit / STANDBY_RESERVE_SHARE
     }
 
     /// Before a partition takes a new role. One that continues from an older or partial copy fits no position.
     pub(super) fn note_gaps(&self, state: &mut State, before: Option<&Assignment>, now: &Assignment) {
-        if now.primary == Some(self.me())
+        if now.primary == Some(self.node.me())
             && (state.unpersisted.is_partial || before.is_some_and(|it| it.is_lost))
         {
             state.backlog = None;
-            self.site_state.has_gaps.fetch_or(self.is_standby(), Relaxed);
+            self.site_state.has_gaps.fetch_or(self.node.is_standby(), Relaxed);
         }
     }
 
@@ -225,23 +224,23 @@ impl Shared {
 
     /// The standby has all that its source had at this time.
     pub fn note_followed(&self, at: Wall) {
-        self.site_state.followed_up_to.store(at.0, Relaxed);
+        self.cuts.followed_up_to.store(at.0, Relaxed);
     }
 
     /// For INFO, metrics and the dashboard.
     pub fn site_info(&self) -> SiteInfo {
         let site = self.site();
-        let at = self.site_state.followed_up_to.load(Relaxed);
-        let lag_ms = (site.source.is_some() && at > 0).then(|| self.clock.wall().0.saturating_sub(at));
+        let at = self.cuts.followed_up_to.load(Relaxed);
+        let lag_ms = (site.source.is_some() && at > 0).then(|| self.node.clock.wall().0.saturating_sub(at));
         let backup_overdue_seconds =
-            site.backup_due.as_ref().map_or(0, |it| (self.clock.wall().0 / 1_000).saturating_sub(it.1));
+            site.backup_due.as_ref().map_or(0, |it| (self.node.clock.wall().0 / 1_000).saturating_sub(it.1));
         SiteInfo {
             site,
             backup_overdue_seconds,
-            cluster_id: self.topology.cluster_id(),
+            cluster_id: self.node.topology.cluster_id(),
             lag_ms,
-            followers: self.follower_infos(),
-            backlog_bytes: self.followers.bytes.load(Relaxed),
+            followers: self.followers.infos(),
+            backlog_bytes: self.memory.usage.backlog_bytes.load(Relaxed),
         }
     }
 }

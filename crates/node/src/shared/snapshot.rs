@@ -46,12 +46,12 @@ impl Shared {
     /// Begins a snapshot of a partition.
     /// Fails when this node does not have the partition's complete data.
     pub fn begin_copy(&self, partition: PartitionId) -> Result<LiveCopy, NoCopy> {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut state = partition_locks.get(partition).ok_or(NoCopy::NotHeld)?.state.lock();
         if !state.is_whole().ok_or(NoCopy::NotHeld)? {
             return Err(NoCopy::NotNow);
         }
-        let written_bytes_max = usize::try_from(self.memory.limit() / WRITTEN_SHARE)
+        let written_bytes_max = usize::try_from(self.memory.usage.limit() / WRITTEN_SHARE)
             .ok()
             .filter(|bytes| *bytes > 0 && state.outrun_snapshots < RESTARTS_MAX);
         state.copying =
@@ -73,10 +73,10 @@ impl Shared {
     /// Before a clean stop: adds to the journal when the keys were used, which its records do not say.
     pub fn journal_accesses(&self) {
         const PIECE_KEYS: usize = 8 * 1024;
-        if !self.memory.data.copies_uses.load(std::sync::atomic::Ordering::Relaxed) {
+        if !self.memory.usage.data.copies_uses.load(std::sync::atomic::Ordering::Relaxed) {
             return;
         }
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             let state = handle.state.lock();
             let Some(kept) = state.kept.as_ref().filter(|_| state.is_whole() == Some(true)) else { continue };
             let mut next = Some(0);
@@ -93,7 +93,7 @@ impl Shared {
     /// Ends the snapshots of all partitions at one moment. Returns the in-sync copies whose tails have had
     /// every record up to their last cut; `None` if any tail has gone beyond it.
     pub fn end_copies(&self) -> Option<BTreeSet<PartitionId>> {
-        let (partition_locks, map) = (self.partition_locks(), self.map());
+        let (partition_locks, map) = (self.node.partition_locks(), self.node.map());
         let routes: Vec<_> = partition_locks
             .iter()
             .map(|handle| Route { partition: handle.id, primary_epoch: Epoch(0) })
@@ -104,7 +104,7 @@ impl Shared {
         for (id, state) in locked.states(&routes) {
             let Some(copying) = state.copying.take().filter(|it| it.tail.is_some()) else { continue };
             is_outrun |= copying.is_outrun;
-            if map.assignment(id).is_some_and(|it| it.in_sync.contains(&self.me())) {
+            if map.assignment(id).is_some_and(|it| it.in_sync.contains(&self.node.me())) {
                 exact.insert(id);
             }
         }
@@ -113,12 +113,12 @@ impl Shared {
 
     /// The id of the cluster whose data this node holds, and its number of partitions; known before any map.
     pub fn cluster_of_data(&self) -> (u64, u16) {
-        (self.topology.cluster_id(), self.partition_locks().len())
+        (self.node.topology.cluster_id(), self.node.partition_locks().len())
     }
 
     /// For each partition, the counter of the last record that this node holds.
     pub fn record_counters(&self) -> Vec<u64> {
-        self.partition_locks().iter().map(|handle| handle.state.lock().last().counter).collect()
+        self.node.partition_locks().iter().map(|handle| handle.state.lock().last().counter).collect()
     }
 
     /// All chunks of a partition's snapshot at once.

@@ -8,7 +8,7 @@ use stdx::{NodeId, PartitionId};
 impl Shared {
     /// Logs once that a partition has stopped, and ends the waits in it. Returns its successor.
     pub(super) fn report_stopped(&self, partition: PartitionId) -> Option<NodeId> {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut state = partition_locks.get(partition)?.state.lock();
         let Role::Stopped(stopped) = &mut state.role else { return None };
         let successor = stopped.successor;
@@ -29,7 +29,7 @@ impl Shared {
         let deliveries: Vec<_> = unconfirmed.chain(woken.into_iter().map(wakes)).collect();
         drop(state);
         for delivery in deliveries {
-            self.post(usize::from(delivery.0.worker), Mail::Deliver(vec![delivery]));
+            self.node.post(usize::from(delivery.0.worker), Mail::Deliver(vec![delivery]));
         }
         successor
     }

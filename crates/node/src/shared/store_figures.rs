@@ -26,14 +26,14 @@ pub(super) struct Heard {
 impl Shared {
     /// A new store counts from zero.
     pub(super) fn reset_store_figures(&self, db: u8) {
-        self.stats.reset_database(db);
+        self.node.stats.reset_database(db);
         self.store_figures.lock().remove(&db);
     }
 
     /// The answer to [`crate::wire::query::Query::StoreFigures`].
     pub(crate) fn count_store(&self, db: u8) -> Vec<u8> {
-        let mut words = self.stats.of_database(db).to_vec();
-        for handle in self.partition_locks().iter() {
+        let mut words = self.node.stats.of_database(db).to_vec();
+        for handle in self.node.partition_locks().iter() {
             let state = handle.state.lock();
             if state.has_whole_copy() {
                 let (is_primary, id) = (matches!(state.role, Role::Primary(_)).into(), handle.id.0.into());
@@ -52,7 +52,7 @@ impl Shared {
         let mut all = self.store_figures.lock();
         let heard = all.entry(db).or_default();
         let answers = answers.iter().filter_map(|(node, answer)| Some((*node, answer.as_bytes()?)));
-        for (node, bytes) in answers.chain([(self.me(), &own[..])]) {
+        for (node, bytes) in answers.chain([(self.node.me(), &own[..])]) {
             let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
             if let Some((counters, rest)) = words.split_first_chunk() {
                 heard.counters.insert(node, *counters);
@@ -67,7 +67,7 @@ impl Shared {
     /// The figures of the whole cluster.
     pub(crate) fn cluster_store_figures(&self, db: u8, totals: &Totals) -> StoreFigures {
         let mut figures = self.own_store_figures(db, totals);
-        let map = self.map();
+        let map = self.node.map();
         let all = self.store_figures.lock();
         let Some(heard) = all.get(&db) else { return figures };
         let foreign = (0..).zip(&totals.is_primary).filter(|(_, is_own)| !**is_own);
@@ -82,7 +82,7 @@ impl Shared {
             figures.used_memory += bytes;
         }
         for [hits, misses, expired, evicted] in
-            map.partners_of(self.me()).filter_map(|it| heard.counters.get(&it.node))
+            map.partners_of(self.node.me()).filter_map(|it| heard.counters.get(&it.node))
         {
             figures.hits += hits;
             figures.misses += misses;
@@ -95,7 +95,7 @@ impl Shared {
     fn own_store_figures(&self, db: u8, totals: &Totals) -> StoreFigures {
         let (keys, expires) = totals.keys.get(&db).copied().unwrap_or_default();
         let used_memory = totals.primary_bytes.get(&db).copied().unwrap_or(0);
-        let [hits, misses, expired_keys, evicted_keys] = self.stats.of_database(db);
+        let [hits, misses, expired_keys, evicted_keys] = self.node.stats.of_database(db);
         let compressed = totals.primary_compressed.get(&db).copied().unwrap_or_default();
         StoreFigures {
             keys,

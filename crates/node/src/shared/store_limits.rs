@@ -8,13 +8,17 @@ mod quota;
 
 use self::quota::Quota;
 pub(crate) use self::quota::Verdict;
-use crate::partition::data_meter::{Pool, Usage};
-use crate::shared::{Mail, Shared};
+use crate::partition::data_meter::{Pool, PoolUsage};
+use crate::shared::Mail;
+use crate::shared::compression::Compression;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use cluster::ClusterMap;
 use commands::cross_shard::CrossShard;
 use commands::{Args, Command, Flags};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -28,6 +32,8 @@ const ROUND_PERIOD: Duration = Duration::from_millis(50);
 
 /// The limits of all stores.
 pub(crate) struct StoreLimits {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
     /// Whether any store has one.
     is_on: AtomicBool,
     /// By database: [`Quota::threshold`].
@@ -63,7 +69,7 @@ struct Report {
     node: u64,
     view: u64,
     sequence: u64,
-    usages: BTreeMap<u8, Usage>,
+    usages: BTreeMap<u8, PoolUsage>,
 }
 
 impl Report {
@@ -76,18 +82,20 @@ impl Report {
         let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         let (&[node, view, sequence], usages) = words.as_chunks().0.split_first()?;
         let usage =
-            |&[db, used, evictable]: &[u64; 3]| Some((u8::try_from(db).ok()?, Usage { used, evictable }));
+            |&[db, used, evictable]: &[u64; 3]| Some((u8::try_from(db).ok()?, PoolUsage { used, evictable }));
         Some(Report { node, view, sequence, usages: usages.iter().map(usage).collect::<Option<_>>()? })
     }
 
-    fn of(&self, db: u8) -> Usage {
+    fn of(&self, db: u8) -> PoolUsage {
         self.usages.get(&db).copied().unwrap_or_default()
     }
 }
 
 impl StoreLimits {
-    pub(crate) fn new() -> StoreLimits {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>) -> StoreLimits {
         StoreLimits {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
             is_on: AtomicBool::new(false),
             thresholds: (0..DATABASES_MAX).map(|_| AtomicU64::new(u64::MAX)).collect(),
             bytes_max: (0..DATABASES_MAX).map(|_| AtomicU64::new(u64::MAX)).collect(),
@@ -117,123 +125,78 @@ impl StoreLimits {
         let limit = self.bytes_max[usize::from(db)].load(Relaxed);
         values.iter().any(|value| value.len() as u64 > limit)
     }
-}
 
-impl Quotas {
-    fn knows_all(&self) -> bool {
-        self.reports.values().all(Option::is_some)
-    }
-
-    fn hear(&mut self, reports: impl IntoIterator<Item = Report>) {
-        for report in reports.into_iter().filter(|report| Some(report.view) == self.view) {
-            if let Some(known) = self.reports.get_mut(&NodeId(report.node))
-                && known.as_ref().is_none_or(|known| known.sequence < report.sequence)
-            {
-                *known = Some(report);
-            }
-        }
-        let knows_all = self.knows_all();
-        for (db, quota) in &mut self.by_database {
-            let usages = self.reports.values().flatten().map(|report| report.of(*db));
-            let sum = usages.clone().fold(Usage::default(), Usage::plus);
-            if knows_all || sum.used > quota.others.used {
-                (quota.others, quota.others_spare) = (sum, usages.map(|usage| quota.spare(usage)).sum());
-            }
-        }
-    }
-}
-
-/// The database to which a command of a client in `db` may add data.
-pub(crate) fn grown_database(command: &Command, args: Args<'_>, db: u8) -> Option<u8> {
-    match (command.cross_shard, command.first_database()) {
-        (CrossShard::CopiesToDb(destination), _) => destination(args).or(Some(db)),
-        _ if command.flags.has(Flags::DENYOOM) => Some(db),
-        // It moves a key, which takes no memory of the node.
-        (_, Some(at)) if command.key_positions(args).next().is_some() => {
-            u8::try_from(protocol::parse_i64(args.get(at)?)?).ok()
-        }
-        _ => None,
-    }
-}
-
-impl Shared {
-    fn store_usage(&self, db: u8) -> Usage {
-        self.memory.data.usage(Pool::Store(db))
+    fn usage_of(&self, db: u8) -> PoolUsage {
+        self.usage.data.usage(Pool::Store(db))
     }
 
     /// The used share of a store's limit, if it has one and the map is known.
-    pub(super) fn store_fill(&self, db: u8) -> Option<f64> {
-        let quotas = self.store_limits.quotas.lock();
+    pub(super) fn fill(&self, db: u8) -> Option<f64> {
+        let quotas = self.quotas.lock();
         let quota = quotas.by_database.get(&db)?;
-        Some((quota.others.used + self.store_usage(db).used) as f64 / quota.limit as f64)
-    }
-
-    /// Whether this node is compressing its part of a store.
-    fn is_store_shrinking(&self, db: u8) -> bool {
-        self.compression.may_gain(db) && self.compression.compressor.of(db).is_on.load(Relaxed)
+        Some((quota.others.used + self.usage_of(db).used) as f64 / quota.limit as f64)
     }
 
     /// A report for the other nodes, which must not evict for what this one is about to compress.
-    fn encode_report(&self, quotas: &Quotas, mut report: Report) -> Vec<u8> {
+    fn encode_report(compression: &Compression, quotas: &Quotas, mut report: Report) -> Vec<u8> {
         for ((db, usage), quota) in report.usages.iter_mut().zip(quotas.by_database.values()) {
-            if self.is_store_shrinking(*db) {
-                usage.used =
-                    super::compression::Compression::expected(usage.used, quota.limit / quota.primaries);
+            if compression.is_shrinking(*db) {
+                usage.used = Compression::expected(usage.used, quota.limit / quota.primaries);
             }
         }
         report.encode()
     }
 
-    /// Whether a write to this database needs a [verdict](Shared::store_verdict).
-    pub(crate) fn is_store_tight(&self, db: u8) -> bool {
-        self.store_usage(db).used >= self.store_limits.thresholds[usize::from(db)].load(Relaxed)
+    /// Whether a write to this database needs a [verdict](StoreLimits::verdict).
+    pub(crate) fn is_tight(&self, db: u8) -> bool {
+        self.usage_of(db).used >= self.thresholds[usize::from(db)].load(Relaxed)
     }
 
     /// Whether a write of these values may go ahead without eviction, waiting or refusal.
     #[inline(never)]
-    pub(crate) fn store_has_room(&self, db: u8, values: &[&[u8]]) -> bool {
-        !self.is_store_tight(db) && !self.store_limits.exceeds_store(db, values)
+    pub(crate) fn has_room(&self, db: u8, values: &[&[u8]]) -> bool {
+        !self.is_tight(db) && !self.exceeds_store(db, values)
     }
 
-    /// The databases that are [tight](Shared::is_store_tight).
+    /// The databases that are [tight](StoreLimits::is_tight).
     pub(crate) fn tight_stores(&self) -> stdx::DatabaseSet {
-        let quotas = self.store_limits.quotas.lock();
-        quotas.by_database.keys().copied().filter(|db| self.is_store_tight(*db)).collect()
+        let quotas = self.quotas.lock();
+        quotas.by_database.keys().copied().filter(|db| self.is_tight(*db)).collect()
     }
 
     /// What has to happen before this node adds data to a database.
-    pub(crate) fn store_verdict(&self, db: u8) -> Verdict {
-        if !self.is_store_tight(db) {
+    pub(crate) fn verdict(&self, db: u8) -> Verdict {
+        if !self.is_tight(db) {
             return Verdict::Go;
         }
-        let quotas = &mut *self.store_limits.quotas.lock();
+        let quotas = &mut *self.quotas.lock();
         let Some(quota) = quotas.by_database.get_mut(&db) else { return Verdict::Go };
         let verdict = match quotas.view {
-            Some(_) => quota.verdict(self.store_usage(db), !quotas.has_silent_node),
+            Some(_) => quota.verdict(self.usage_of(db), !quotas.has_silent_node),
             None => Verdict::Wait,
         };
-        self.store_limits.thresholds[usize::from(db)].store(quota.threshold(), Relaxed);
+        self.thresholds[usize::from(db)].store(quota.threshold(), Relaxed);
         quotas.is_awaited |= verdict == Verdict::Wait;
         verdict
     }
 
     /// The error for a command of a client in `db`, if it would add data to a store that is full or too small.
-    pub(crate) fn store_refusal(&self, command: &Command, args: Args<'_>, db: u8) -> Option<String> {
-        self.store_limits.exist().then_some(())?;
+    pub(crate) fn refusal(&self, command: &Command, args: Args<'_>, db: u8) -> Option<String> {
+        self.exist().then_some(())?;
         let db = grown_database(command, args, db)?;
-        let cause = match self.store_limits.exceeds_store(db, args.tail(1)) {
+        let cause = match self.exceeds_store(db, args.tail(1)) {
             true => "a value is larger than",
-            false if self.store_verdict(db) == Verdict::Full => "used memory >",
+            false if self.verdict(db) == Verdict::Full => "used memory >",
             false => return None,
         };
-        let quotas = self.store_limits.quotas.lock();
+        let quotas = self.quotas.lock();
         let name = &quotas.by_database.get(&db)?.name;
         Some(format!("OOM command not allowed when {cause} 'maxmemory' of store '{name}'."))
     }
 
     /// Takes the limits of a map, around `apply`, which gives the partitions their rules and roles.
-    pub(super) fn with_store_limits(&self, map: &ClusterMap, apply: impl FnOnce()) {
-        let limits = &self.store_limits;
+    pub(super) fn follow_map(&self, map: &ClusterMap, apply: impl FnOnce()) {
+        let limits = &self;
         let stores = map.stores();
         let is_alive = |node: &NodeId| map.member(*node).is_some_and(|member| member.is_alive());
         let primaries: BTreeSet<_> =
@@ -241,7 +204,7 @@ impl Shared {
         let words =
             map.assignments.iter().map(|it| it.primary_epoch().0).chain(primaries.iter().map(|node| node.0));
         let view = Some(
-            words.fold(mix64(stores.version()) ^ u64::from(self.is_standby()), |view, word| {
+            words.fold(mix64(stores.version()) ^ u64::from(self.node.is_standby()), |view, word| {
                 mix64(view ^ word)
             }) | 1,
         );
@@ -251,16 +214,16 @@ impl Shared {
             return apply();
         }
         // A limit may be new, or lower.
-        self.count_exactly();
+        self.usage.count_exactly();
         quotas.view = None;
-        let total = |(db, quota): (&u8, &Quota)| (*db, quota.others.plus(self.store_usage(*db)));
-        let totals: BTreeMap<u8, Usage> = quotas.by_database.iter().map(total).collect();
+        let total = |(db, quota): (&u8, &Quota)| (*db, quota.others.plus(self.usage_of(*db)));
+        let totals: BTreeMap<u8, PoolUsage> = quotas.by_database.iter().map(total).collect();
         drop(quotas);
         apply();
         let mut quotas = limits.quotas.lock();
         quotas.by_database.clear();
-        for store in stores.iter().filter(|store| store.rules.maxmemory > 0 && !self.is_standby()) {
-            let own = self.store_usage(store.db);
+        for store in stores.iter().filter(|store| store.rules.maxmemory > 0 && !self.node.is_standby()) {
+            let own = self.usage_of(store.db);
             let count = if store.rules.placement == Placement::Together { 1 } else { primaries.len().max(1) };
             // Until the others report, assume that data has only moved.
             let others = totals.get(&store.db).filter(|_| count > 1).map(|total| total.minus(own));
@@ -280,7 +243,7 @@ impl Shared {
             limits.bytes_max[usize::from(*db)].store(u64::MAX, Relaxed);
         }
         quotas.reports =
-            primaries.into_iter().filter(|node| *node != self.me()).map(|node| (node, None)).collect();
+            primaries.into_iter().filter(|node| *node != self.node.me()).map(|node| (node, None)).collect();
         quotas.view = view;
         limits.publish(&quotas);
         limits.is_on.store(!quotas.by_database.is_empty(), Relaxed);
@@ -289,20 +252,19 @@ impl Shared {
     fn report(&self, quotas: &mut Quotas) -> Report {
         quotas.sequence += 1;
         let usages =
-            quotas.by_database.iter_mut().map(|(db, it)| (*db, it.report(self.store_usage(*db)))).collect();
-        self.store_limits.publish(quotas);
-        Report { node: self.me().0, view: quotas.view.unwrap_or(0), sequence: quotas.sequence, usages }
+            quotas.by_database.iter_mut().map(|(db, it)| (*db, it.report(self.usage_of(*db)))).collect();
+        self.publish(quotas);
+        Report { node: self.node.me().0, view: quotas.view.unwrap_or(0), sequence: quotas.sequence, usages }
     }
 
     /// Begins a round if one is needed, and returns the report for all other nodes.
-    pub(crate) fn begin_usage_round(&self, now: Mono) -> Option<Vec<u8>> {
-        self.heed_new_compression_rules();
-        let quotas = &mut *self.store_limits.quotas.lock();
+    pub(crate) fn begin_usage_round(&self, compression: &Compression, now: Mono) -> Option<Vec<u8>> {
+        compression.heed_new_rules();
+        let quotas = &mut *self.quotas.lock();
         let view = quotas.view.filter(|_| !quotas.is_in_round)?;
         let is_due = now.since(quotas.sent_at) >= ROUND_PERIOD;
-        let wants = |(db, quota): (&u8, &Quota)| {
-            quota.wants_round(self.store_usage(*db), quotas.sent.of(*db), is_due)
-        };
+        let wants =
+            |(db, quota): (&u8, &Quota)| quota.wants_round(self.usage_of(*db), quotas.sent.of(*db), is_due);
         let is_needed = match quotas.has_silent_node || !quotas.knows_all() {
             true => is_due,
             false => quotas.by_database.iter().any(wants),
@@ -312,37 +274,79 @@ impl Shared {
         }
         (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(quotas), now, true);
         quotas.by_database.iter_mut().for_each(|(db, quota)| quota.told = quotas.sent.of(*db));
-        Some(self.encode_report(quotas, quotas.sent.clone()))
+        Some(Self::encode_report(compression, quotas, quotas.sent.clone()))
     }
 
     /// Takes another node's report and returns this one's; `None` if it is malformed.
-    pub(crate) fn exchange_usage(&self, report: &[u8]) -> Option<Vec<u8>> {
-        self.heed_new_compression_rules();
-        let mut quotas = self.store_limits.quotas.lock();
+    pub(crate) fn exchange_usage(&self, compression: &Compression, report: &[u8]) -> Option<Vec<u8>> {
+        compression.heed_new_rules();
+        let mut quotas = self.quotas.lock();
         quotas.hear([Report::decode(report)?]);
         let own = self.report(&mut quotas);
-        Some(self.encode_report(&quotas, own))
+        Some(Self::encode_report(compression, &quotas, own))
     }
 
     /// Ends the round with the reports of the nodes that have answered.
-    pub(crate) fn end_usage_round<'a>(&self, reports: impl Iterator<Item = &'a [u8]>, has_silent_node: bool) {
-        let mut quotas = self.store_limits.quotas.lock();
+    pub(crate) fn end_usage_round<'a>(
+        &self,
+        compression: &Compression,
+        reports: impl Iterator<Item = &'a [u8]>,
+        has_silent_node: bool,
+    ) {
+        let mut quotas = self.quotas.lock();
         quotas.hear(reports.filter_map(Report::decode));
         (quotas.is_in_round, quotas.has_silent_node) = (false, has_silent_node);
         if quotas.view == Some(quotas.sent.view) {
             let is_final = quotas.knows_all() || has_silent_node;
             for (db, quota) in &mut quotas.by_database {
                 quota.acknowledged = quota.told.used;
-                if is_final && !self.is_store_shrinking(*db) {
-                    quota.take_share(self.store_usage(*db));
+                if is_final && !compression.is_shrinking(*db) {
+                    quota.take_share(self.usage_of(*db));
                 }
             }
         }
-        self.store_limits.publish(&quotas);
+        self.publish(&quotas);
         let is_awaited = std::mem::take(&mut quotas.is_awaited);
         drop(quotas);
         if is_awaited {
-            (0..self.config.workers).for_each(|worker| self.post(worker, Mail::RetryDeferred));
+            (0..self.node.config.workers).for_each(|worker| self.node.post(worker, Mail::RetryDeferred));
         }
+    }
+}
+
+impl Quotas {
+    fn knows_all(&self) -> bool {
+        self.reports.values().all(Option::is_some)
+    }
+
+    fn hear(&mut self, reports: impl IntoIterator<Item = Report>) {
+        for report in reports.into_iter().filter(|report| Some(report.view) == self.view) {
+            if let Some(known) = self.reports.get_mut(&NodeId(report.node))
+                && known.as_ref().is_none_or(|known| known.sequence < report.sequence)
+            {
+                *known = Some(report);
+            }
+        }
+        let knows_all = self.knows_all();
+        for (db, quota) in &mut self.by_database {
+            let usages = self.reports.values().flatten().map(|report| report.of(*db));
+            let sum = usages.clone().fold(PoolUsage::default(), PoolUsage::plus);
+            if knows_all || sum.used > quota.others.used {
+                (quota.others, quota.others_spare) = (sum, usages.map(|usage| quota.spare(usage)).sum());
+            }
+        }
+    }
+}
+
+/// The database to which a command of a client in `db` may add data.
+pub(crate) fn grown_database(command: &Command, args: Args<'_>, db: u8) -> Option<u8> {
+    match (command.cross_shard, command.first_database()) {
+        (CrossShard::CopiesToDb(destination), _) => destination(args).or(Some(db)),
+        _ if command.flags.has(Flags::DENYOOM) => Some(db),
+        // It moves a key, which takes no memory of the node.
+        (_, Some(at)) if command.key_positions(args).next().is_some() => {
+            u8::try_from(protocol::parse_i64(args.get(at)?)?).ok()
+        }
+        _ => None,
     }
 }

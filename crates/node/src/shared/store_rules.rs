@@ -33,7 +33,7 @@ impl AppliedRules {
 impl Shared {
     /// Applies the rules of a new map, before its roles.
     pub(super) fn apply_store_rules(&self, map: &ClusterMap) {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let stores = map.stores();
         if partition_locks.len() == 0 {
             return;
@@ -41,7 +41,8 @@ impl Shared {
         let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
         let marks_ttls = marks_default_ttls(map);
         let is_same_level = self.store_rules.marks_ttls.swap(marks_ttls, Relaxed) == marks_ttls;
-        let is_same_role = self.store_rules.is_standby.swap(self.is_standby(), Relaxed) == self.is_standby();
+        let is_same_role =
+            self.store_rules.is_standby.swap(self.node.is_standby(), Relaxed) == self.node.is_standby();
         if is_same_level
             && is_same_role
             && before.as_ref().is_some_and(|before| before.version() == stores.version())
@@ -53,10 +54,10 @@ impl Shared {
                 self.reset_store_figures(store.db);
             }
         }
-        self.follow_indexes(stores);
+        self.indexes.follow(stores);
         // The source of a standby has applied their policies and TTLs.
-        let ruling = if self.is_standby() { &Arc::default() } else { stores };
-        self.set_store_policies(ruling);
+        let ruling = if self.node.is_standby() { &Arc::default() } else { stores };
+        self.memory.set_store_policies(ruling);
         let mut backfills = Vec::new();
         let mut is_on_disk = false;
         for handle in partition_locks.iter() {
@@ -66,7 +67,7 @@ impl Shared {
             backfills.extend(state.unpersisted.needs_backfill().then_some(handle.id));
             let garbage = state.store.take_garbage();
             drop(state);
-            self.free(garbage);
+            self.node.free(garbage);
         }
         *self.store_rules.backfills.lock() = backfills;
         self.store_rules.purges.fetch_add(u64::from(is_on_disk), Relaxed);
@@ -79,7 +80,7 @@ impl Shared {
 
     /// Logs a few existing keys of a store that has got `PERSIST yes`; false if there is nothing to do now.
     pub fn backfill(&self) -> bool {
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut has_worked = false;
         self.store_rules.backfills.lock().retain(|id| {
             has_worked

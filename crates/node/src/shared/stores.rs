@@ -32,12 +32,12 @@ impl StoreProgress {
 impl Shared {
     /// The stores of the map applied last.
     pub fn stores(&self) -> Arc<Stores> {
-        Arc::clone(self.map().stores())
+        Arc::clone(self.node.map().stores())
     }
 
     /// Whether this node has its cluster's stores, and those of its configuration are among them.
     pub fn knows_stores(&self) -> bool {
-        self.topology.routing_version() > 0 && !self.shortcuts.has(Reason::ConfiguringStores)
+        self.node.topology.routing_version() > 0 && !self.node.shortcuts.has(Reason::ConfiguringStores)
     }
 
     /// Applies the stores of a map that no worker routes by yet.
@@ -60,9 +60,9 @@ impl Shared {
 
     /// Deletes void keys where this node stays primary. A new primary does so as it takes over.
     fn empty_databases(&self, map: &ClusterMap) {
-        let partition_locks = self.partition_locks();
-        let now = self.clock.mono();
-        let wall = self.clock.wall();
+        let partition_locks = self.node.partition_locks();
+        let now = self.node.clock.mono();
+        let wall = self.node.clock.wall();
         for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
             let mut state = handle.state.lock();
             if state.primary_epoch != assignment.primary_epoch()
@@ -74,9 +74,9 @@ impl Shared {
                 state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
             let garbage = state.store.take_garbage();
             drop(state);
-            self.free(garbage);
+            self.node.free(garbage);
             if to_replicate {
-                self.post(self.owner_of(handle.id), Mail::Replicate(handle.id));
+                self.node.post(self.node.owner_of(handle.id), Mail::Replicate(handle.id));
             }
         }
     }
@@ -84,11 +84,11 @@ impl Shared {
     /// What this node can tell the cluster about the closed database that it has not told yet.
     pub(crate) fn report_on(&self, closed: &ClosedDatabase, routing: &Routing) -> Option<StoreCommand> {
         let &ClosedDatabase { db, since, .. } = closed;
-        let node = self.me();
+        let node = self.node.me();
         if self.store_progress.obeyed() < since {
             return None;
         }
-        let partition_locks = self.partition_locks();
+        let partition_locks = self.node.partition_locks();
         let mut empty = Vec::new();
         for &id in &closed.partitions {
             let Some(primary_epoch) = routing.own_primary_epoch(id) else { continue };

@@ -1,11 +1,11 @@
 //! The command logs, latency events, and the counters of hot and big keys.
 
 use crate::base::{local_call, log_arguments};
-use crate::shared::Shared;
 use crate::shared::big_keys::BigKeys;
 use crate::shared::delays::Delays;
 use crate::shared::hot_key_tracking::Tracking;
 use crate::shared::hot_keys::HotKeys;
+use crate::shared::local_node::LocalNode;
 use commands::Args;
 use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
 use commands::latency::{Breakdown, Phase, RequestsInfo};
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use stdx::Mono;
 
@@ -29,8 +30,8 @@ pub(crate) struct Log {
 }
 
 /// What is recorded of slow commands, and of hot and big keys.
-#[derive(Default)]
 pub(crate) struct Telemetry {
+    pub(super) node: Arc<LocalNode>,
     /// By [`CommandLog`].
     pub(crate) logs: [Mutex<Log>; 3],
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
@@ -43,10 +44,16 @@ pub(crate) struct Telemetry {
 }
 
 impl Telemetry {
-    pub(super) fn new(workers: usize) -> Telemetry {
+    pub(crate) fn new(node: &Arc<LocalNode>) -> Telemetry {
         Telemetry {
-            hot_keys: (0..=workers).map(|_| CachePadded::default()).collect(),
-            ..Telemetry::default()
+            node: Arc::clone(node),
+            latency_events: Mutex::default(),
+            delays: Mutex::default(),
+            hot_keys: (0..=node.config.workers).map(|_| CachePadded::default()).collect(),
+            logs: Default::default(),
+            reads_outside: CachePadded::default(),
+            tracking: Mutex::default(),
+            big_keys: Mutex::default(),
         }
     }
 
@@ -69,13 +76,11 @@ impl Telemetry {
         *next_id += 1;
         entries.drain(..entries.len().saturating_sub(len_max));
     }
-}
 
-impl Shared {
     /// The latency of the requests of this node's clients.
-    pub fn requests_info(&self) -> RequestsInfo {
-        let routing = self.routing();
-        self.telemetry.delays.lock().info(&self.stats, &routing.map, self.me(), self.clock.mono())
+    pub(crate) fn requests_info(&self) -> RequestsInfo {
+        let routing = self.node.routing();
+        self.delays.lock().info(&self.node.stats, &routing.map, self.node.me(), self.node.clock.mono())
     }
 
     /// Observes a GET of [`Shared::read_now`], which no worker sees.
@@ -89,7 +94,7 @@ impl Shared {
     ) {
         let get = commands::table::lookup(b"get").expect("GET is in the table");
         let nanos = time.end.0 - time.start.0;
-        self.stats.of(self.config.workers).ran_outside(get.index(), nanos, db, value.is_some());
+        self.node.stats.of(self.node.config.workers).ran_outside(get.index(), nanos, db, value.is_some());
         self.sample_outside(key, time.end);
         let len = value.map_or(0, <[u8]>::len);
         if nanos <= UNLOGGED_NANOS_MAX && len <= UNLOGGED_BYTES_MAX {
@@ -97,23 +102,23 @@ impl Shared {
         }
         let entry = |amount, breakdown| SlowlogEntry {
             id: 0,
-            at: self.clock.wall(),
+            at: self.node.clock.wall(),
             amount,
             arguments: log_arguments::of(get, Args::new(&[b"GET", key])),
             addr: addr.to_string(),
             name: local_call::NAME.to_vec(),
             breakdown,
         };
-        let limits = self.limits();
+        let limits = self.node.limits();
         if limits.is_for_slow_log(nanos) {
             let mut breakdown =
-                Breakdown { node: self.config.name.clone(), commands: 1, ..Breakdown::default() };
+                Breakdown { node: self.node.config.name.clone(), commands: 1, ..Breakdown::default() };
             breakdown.nanos[Phase::Execution as usize] = nanos;
-            self.telemetry.log(CommandLog::Slow, limits.slowlog_len_max, entry(nanos / 1_000, breakdown));
+            self.log(CommandLog::Slow, limits.slowlog_len_max, entry(nanos / 1_000, breakdown));
         }
         let reply_bytes = format!("${len}\r\n\r\n").len() + len;
         if reply_bytes >= limits.large_reply_bytes {
-            self.telemetry.log(
+            self.log(
                 CommandLog::LargeReply,
                 limits.large_replies_len_max,
                 entry(reply_bytes as u64, Breakdown::default()),
@@ -130,7 +135,7 @@ mod tests {
     fn waits_leave_half_of_the_slow_log_to_slow_commands() {
         const RAN: u64 = 0;
         const WAITED: u64 = 1;
-        let telemetry = Telemetry::default();
+        let telemetry = Telemetry::new(&crate::shared::testing::node(1).node);
         for amount in [[RAN; 10], [WAITED; 10]].concat() {
             if amount == WAITED {
                 telemetry.drop_old_wait(4, |entry| entry.amount == WAITED);

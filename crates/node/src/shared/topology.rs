@@ -19,7 +19,7 @@ pub(crate) struct Topology {
     pub(super) partitions: RwLock<Arc<PartitionLocks>>,
     /// Id of the cluster that the partitions belong to.
     cluster_id: AtomicU64,
-    routing: RwLock<Arc<Routing>>,
+    pub(super) routing: RwLock<Arc<Routing>>,
     routing_version: AtomicU64,
     /// By partition: whether it was last told to keep its data if it has no role.
     keeps: Mutex<Vec<bool>>,
@@ -62,51 +62,52 @@ impl Shared {
     /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
     /// This does not compute the ring. Apply the map again when that is known, to drop unwanted data.
     pub fn apply_map(&self, map: Arc<ClusterMap>) {
-        let _applying = self.topology.applying.lock();
-        if map.version.0 <= self.topology.routing_version.load(Ordering::Acquire) {
-            return self.drop_unwanted(&self.map());
+        let _applying = self.node.topology.applying.lock();
+        if map.version.0 <= self.node.topology.routing_version.load(Ordering::Acquire) {
+            return self.drop_unwanted(&self.node.map());
         }
         self.follow_settings(&map);
-        match self.topology.routing_version.load(Ordering::Acquire) {
+        match self.node.topology.routing_version.load(Ordering::Acquire) {
             0 => self.users.follow_first(&map.users),
             _ => drop(self.users.follow(&map.users)),
         }
         self.libraries.follow(&map.libraries);
         self.make_partitions(map.cluster_id, map.partitions);
         self.follow_stores(&map);
-        let before = self.map();
+        let before = self.node.map();
         if !self.set_losing_copies_aside(&before, &map) {
             return;
         }
-        self.rewind(&before, &map);
-        self.follow_cuts(&map);
+        self.cuts.rewind(self, &before, &map);
+        self.cuts.follow_map(&map);
         self.note_return(&before, &map);
-        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
+        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> =
+            (0..self.node.config.workers).map(|_| Vec::new()).collect();
         // A lease is needed as soon as there is another node that could take over.
-        let is_sole = map.is_sole_member(self.me());
+        let is_sole = map.is_sole_member(self.node.me());
         if !is_sole {
-            self.serving.is_sole_member.store(false, Ordering::Release);
+            self.node.serving.is_sole_member.store(false, Ordering::Release);
         }
         let is_upgrading = map.is_bootstrapped() && map.feature_level() < FeatureLevel::LATEST;
-        self.topology.is_upgrading.store(is_upgrading, Ordering::Relaxed);
-        self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
+        self.node.topology.is_upgrading.store(is_upgrading, Ordering::Relaxed);
+        self.node.count(self.node.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
         self.follow_site(&map);
-        self.with_store_limits(&map, || {
+        self.memory.store_limits.follow_map(&map, || {
             self.apply_store_rules(&map);
             self.take_roles(&before, &map, is_sole, &mut mail);
             self.drop_unwanted(&map);
         });
         // Only now, so that a request that is routed by this map finds the roles that it names.
-        *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
+        *self.node.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.node.me()));
         // Before workers see the new version: it may leave a partition short of replicas.
         self.reload_limits();
-        self.choose_what_copies_carry();
-        self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
+        self.memory.eviction.choose_what_copies_carry();
+        self.node.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {
             // Checked after the store, since the node may have been fenced concurrently.
-            self.serving.is_sole_member.store(false, Ordering::SeqCst);
+            self.node.serving.is_sole_member.store(false, Ordering::SeqCst);
         }
-        self.topology.routing_version.store(map.version.0, Ordering::Release);
+        self.node.topology.routing_version.store(map.version.0, Ordering::Release);
         super::sentinel::announce_lost_nodes(self, &before, &map);
         // What a new role waits for may be durable already.
         if self.durability.journal.read().is_some() {
@@ -114,7 +115,7 @@ impl Shared {
         }
         for (worker, deliveries) in mail.into_iter().enumerate() {
             if !deliveries.is_empty() {
-                self.post(worker, Mail::Deliver(deliveries));
+                self.node.post(worker, Mail::Deliver(deliveries));
             }
             for (node, member) in &before.members {
                 if map
@@ -122,24 +123,24 @@ impl Shared {
                     .get(node)
                     .is_none_or(|now| now.incarnation != member.incarnation || !now.is_alive())
                 {
-                    self.post(worker, Mail::Forget(*node));
+                    self.node.post(worker, Mail::Forget(*node));
                 }
             }
-            self.post(worker, Mail::Changed);
+            self.node.post(worker, Mail::Changed);
         }
     }
 
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
-        let partition_locks = self.partition_locks();
-        let now = self.clock.mono();
-        let replicas_min = self.platform.limits().replicas_min;
+        let partition_locks = self.node.partition_locks();
+        let now = self.node.clock.mono();
+        let replicas_min = self.node.platform.limits().replicas_min;
         debug_assert_eq!(
             usize::from(partition_locks.len()),
             map.assignments.len(),
             "every partition has an assignment"
         );
-        let mut keeps = self.topology.keeps.lock();
+        let mut keeps = self.node.topology.keeps.lock();
         keeps.resize(map.assignments.len(), true);
         for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
             let is_same = |was: &Assignment| was.epoch == assignment.epoch;
@@ -151,7 +152,7 @@ impl Shared {
             if state.epoch == assignment.epoch {
                 continue;
             }
-            let keep = may_be_wanted(map, self.me(), handle.id) || state.store.has_checkpoints();
+            let keep = may_be_wanted(map, self.node.me(), handle.id) || state.store.has_checkpoints();
             keeps[usize::from(handle.id.0)] = keep;
             // They would be acknowledged with fewer replicas than they were accepted for.
             let is_short = assignment.replicas().count() < replicas_min;
@@ -159,41 +160,44 @@ impl Shared {
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             state.abandon_restore();
-            self.observe_cut(state.store.cut());
+            self.cuts.observe(state.store.cut());
             self.note_gaps(&mut state, before.assignment(handle.id), assignment);
-            let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());
+            let mut change =
+                state.assign(self.node.me(), assignment, keep, is_alone, now, self.node.clock.wall());
             change.unconfirmed.extend(given_up);
             self.inherit_readers(&mut state, before.assignment(handle.id), assignment);
-            let has_emptied = state.empty_databases(map.stores(), now, self.clock.wall());
+            let has_emptied = state.empty_databases(map.stores(), now, self.node.clock.wall());
             let void = has_emptied.then(|| state.store.take_garbage());
-            self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
-            if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
+            self.node.count(self.node.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
+            if let Some(primary) = state.primary().filter(|_| self.node.config.wait_for_in_sync) {
                 primary.keep_unconfirmed();
             }
-            state.credits = self.credits.of(assignment, self.me());
+            state.credits = self.memory.credits.of(assignment, self.node.me());
             state.count_data();
             if state.store.transactions().next().is_some() {
-                self.note_transactions(handle.id);
+                self.transactions.note_active(handle.id);
             }
             let to_replicate =
                 change.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
             drop(state);
-            void.into_iter().for_each(|garbage| self.free(garbage));
-            self.watch_by_role(handle.id);
+            void.into_iter().for_each(|garbage| self.node.free(garbage));
+            self.memory.eviction.watch_by_role(handle.id);
             self.settle(change, released_by(before.assignment(handle.id), assignment), mail);
             if to_replicate {
-                self.post(self.owner_of(handle.id), Mail::Replicate(handle.id));
+                self.node.post(self.node.owner_of(handle.id), Mail::Replicate(handle.id));
             }
         }
     }
 
     /// Drops the data that was kept without a role, where `map` gives no more reason to.
     fn drop_unwanted(&self, map: &ClusterMap) {
-        for (handle, keeps) in self.partition_locks().iter().zip(self.topology.keeps.lock().iter_mut()) {
+        for (handle, keeps) in
+            self.node.partition_locks().iter().zip(self.node.topology.keeps.lock().iter_mut())
+        {
             if *keeps
-                && map.role_of(self.me(), handle.id) == cluster::Role::None
-                && (!may_be_wanted(map, self.me(), handle.id)
-                    || self.is_full_standby() && map.is_alive(self.me()) && is_served(map, handle.id))
+                && map.role_of(self.node.me(), handle.id) == cluster::Role::None
+                && (!may_be_wanted(map, self.node.me(), handle.id)
+                    || self.is_full_standby() && map.is_alive(self.node.me()) && is_served(map, handle.id))
             {
                 let mut state = handle.state.lock();
                 // A backup has yet to read it.
@@ -204,24 +208,24 @@ impl Shared {
                 let garbage = state.drop_unowned();
                 state.count_data();
                 drop(state);
-                garbage.into_iter().for_each(|garbage| self.free(garbage));
+                garbage.into_iter().for_each(|garbage| self.node.free(garbage));
             }
         }
     }
 
     /// The same between two maps; false if one is being applied.
-    pub(super) fn drop_unwanted_now(&self) -> bool {
-        self.topology.applying.try_lock().map(|_applying| self.drop_unwanted(&self.map())).is_some()
+    pub(crate) fn drop_unwanted_now(&self) -> bool {
+        self.node.topology.applying.try_lock().map(|_applying| self.drop_unwanted(&self.node.map())).is_some()
     }
 
     /// Complete data that this node has without being in sync: partition, epoch of birth, and last record.
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
-        let partition_locks = self.partition_locks();
-        let map = self.map();
+        let partition_locks = self.node.partition_locks();
+        let map = self.node.map();
         let copy = |handle: crate::partition::locks::PartitionHandle<'_>| {
             let state = handle.state.lock();
             let is_behind = matches!(state.role, crate::partition::Role::None)
-                || map.role_of(self.me(), handle.id) == cluster::Role::Learner;
+                || map.role_of(self.node.me(), handle.id) == cluster::Role::Learner;
             let is_kept = is_behind && state.is_whole() == Some(true) && state.last() != Seq::default();
             is_kept.then(|| (handle.id, state.born(), state.last()))
         };
@@ -238,25 +242,12 @@ impl Shared {
         for (reply_to, delivery) in change.woken.into_iter().map(crate::base::wakes) {
             mail[usize::from(reply_to.worker)].push((reply_to, delivery));
         }
-        change.garbage.into_iter().for_each(|garbage| self.free(garbage));
-    }
-
-    /// The map applied last.
-    pub fn map(&self) -> Arc<ClusterMap> {
-        Arc::clone(&self.topology.routing.read().map)
-    }
-
-    pub(crate) fn partition_locks(&self) -> Arc<PartitionLocks> {
-        Arc::clone(&self.topology.partitions.read())
-    }
-
-    pub(crate) fn routing(&self) -> Arc<Routing> {
-        Arc::clone(&self.topology.routing.read())
+        change.garbage.into_iter().for_each(|garbage| self.node.free(garbage));
     }
 
     pub(crate) fn make_partitions(&self, cluster_id: u64, partitions: u16) {
-        let mut partition_locks = self.topology.partitions.write();
-        if self.topology.cluster_id.swap(cluster_id, Ordering::AcqRel) == cluster_id
+        let mut partition_locks = self.node.topology.partitions.write();
+        if self.node.topology.cluster_id.swap(cluster_id, Ordering::AcqRel) == cluster_id
             && partition_locks.len() == partitions
         {
             return;
@@ -266,15 +257,15 @@ impl Shared {
             "a node stays with its cluster, whose number of partitions never changes"
         );
         let seed = stdx::hash::mix64(self.hash_key() ^ stdx::hash::mix64(cluster_id));
-        self.hash_seed.store(seed, Ordering::Release);
-        let made = PartitionLocks::new(partitions, seed, self.config.workers);
+        self.node.hash_seed.store(seed, Ordering::Release);
+        let made = PartitionLocks::new(partitions, seed, self.node.config.workers);
         for handle in made.iter() {
             let mut state = handle.state.lock();
             (state.invalidations, state.meter) =
-                (self.listeners.invalidations(), Arc::clone(&self.memory.data));
+                (self.listeners.invalidations(), Arc::clone(&self.memory.usage.data));
             state.store.cache_leases.count_in(Arc::clone(&self.cache_leases));
             state.store.tag_writes = Arc::clone(&self.tag_writes);
-            state.store.room = Some(Arc::clone(&self.memory.data) as _);
+            state.store.room = Some(Arc::clone(&self.memory.usage.data) as _);
         }
         if let Some(journal) = &*self.durability.journal.read() {
             journal.cluster(cluster_id, partitions);
@@ -284,7 +275,7 @@ impl Shared {
             }
         }
         *partition_locks = Arc::new(made);
-        self.compression.review_soon();
+        self.memory.compression.review_soon();
     }
 }
 

@@ -18,12 +18,12 @@ impl Shared {
 
     /// Keys on this node in all databases, whatever its role.
     pub fn keys_held(&self) -> u64 {
-        self.partition_locks().iter().map(|handle| handle.state.lock().store.len_all()).sum()
+        self.node.partition_locks().iter().map(|handle| handle.state.lock().store.len_all()).sum()
     }
 
     /// Bytes of keys, values and tables on this node, whatever its role.
     pub fn data_bytes(&self) -> u64 {
-        self.partition_locks().iter().map(|handle| handle.state.lock().store.memory_bytes()).sum()
+        self.node.partition_locks().iter().map(|handle| handle.state.lock().store.memory_bytes()).sum()
     }
 
     /// Filter totals over the partitions this node is primary of. Kept up to date, so no keys are scanned.
@@ -37,13 +37,13 @@ impl Shared {
     /// Per peer: the most records it lags in any one partition, and partitions not streaming to it.
     pub fn replication_lag(&self) -> BTreeMap<NodeId, (u64, usize)> {
         let mut lags = Lags::new();
-        self.partition_locks().iter().for_each(|handle| add_lag(&mut lags, &mut handle.state.lock()));
+        self.node.partition_locks().iter().for_each(|handle| add_lag(&mut lags, &mut handle.state.lock()));
         lags
     }
 
     /// The replicas of this node's partitions, for INFO.
     pub(crate) fn replication(&self, figures: &Totals) -> ReplicationInfo {
-        let routing = self.routing();
+        let routing = self.node.routing();
         let offset = figures.offset;
         let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
             let member = routing.map.member(*node)?;
@@ -59,7 +59,7 @@ impl Shared {
         let good =
             |it: &cluster::Assignment| it.replicas().count().saturating_sub(usize::from(it.slow.is_some()));
         let fewest = || routing.map.assignments.iter().map(good).min().unwrap_or(0);
-        let good_replicas = (self.limits().replicas_min > 0).then(fewest);
+        let good_replicas = (self.node.limits().replicas_min > 0).then(fewest);
         ReplicationInfo {
             offset,
             site: self.site_info(),
@@ -68,6 +68,28 @@ impl Shared {
             syncs: self.syncs(),
             ..ReplicationInfo::default()
         }
+    }
+
+    /// Replicas that hold every confirmed write: of the partition that has the fewest.
+    pub(crate) fn replicas_in_sync(&self, lags: impl FnOnce() -> Lags) -> i64 {
+        if self.node.config.wait_for_in_sync {
+            return self.fewest_replicas();
+        }
+        // Replies do not wait for replicas: a peer that lags behind this node may be one of them.
+        let lagging = lags().values().filter(|lag| **lag != (0, 0)).count() as i64;
+        (self.fewest_replicas() - lagging).max(0)
+    }
+
+    /// The in-sync replicas of the partition that has the fewest.
+    pub(crate) fn fewest_replicas(&self) -> i64 {
+        let map = self.node.map();
+        let counts = map.assignments.iter().map(|assignment| assignment.in_sync.len() as i64 - 1);
+        counts.min().unwrap_or(0).max(0)
+    }
+
+    /// The size of the completion records in all partitions.
+    pub fn completion_bytes(&self) -> usize {
+        self.node.partition_locks().iter().map(|it| it.state.lock().completions.len_bytes()).sum()
     }
 }
 
@@ -151,24 +173,5 @@ impl Totals {
                 *self.primary_compressed.entry(db).or_default() += state.store.compressed_totals(db);
             }
         }
-    }
-}
-
-impl Shared {
-    /// Replicas that hold every confirmed write: of the partition that has the fewest.
-    pub(crate) fn replicas_in_sync(&self, lags: impl FnOnce() -> Lags) -> i64 {
-        if self.config.wait_for_in_sync {
-            return self.fewest_replicas();
-        }
-        // Replies do not wait for replicas: a peer that lags behind this node may be one of them.
-        let lagging = lags().values().filter(|lag| **lag != (0, 0)).count() as i64;
-        (self.fewest_replicas() - lagging).max(0)
-    }
-
-    /// The in-sync replicas of the partition that has the fewest.
-    pub(crate) fn fewest_replicas(&self) -> i64 {
-        let map = self.map();
-        let counts = map.assignments.iter().map(|assignment| assignment.in_sync.len() as i64 - 1);
-        counts.min().unwrap_or(0).max(0)
     }
 }

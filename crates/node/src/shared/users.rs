@@ -4,7 +4,7 @@
 //! checks before each command: no client runs under revoked permissions, and the check costs one load.
 
 use crate::base::difference;
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
 use cluster::AgreedTable;
 use commands::acl::{AclLog, DEFAULT_USER, Refused, User, Users};
 use parking_lot::{Mutex, RwLock};
@@ -15,6 +15,7 @@ use stdx::stores::Stores;
 
 /// Users and the ACL log.
 pub(crate) struct UserState {
+    node: Arc<LocalNode>,
     generation: AtomicU64,
     /// Before this generation only the configured users were known: a client that was admitted under rules
     /// that the cluster has changed has to authenticate.
@@ -28,8 +29,9 @@ pub(crate) struct UserState {
 }
 
 impl UserState {
-    pub(crate) fn new(first: Users) -> UserState {
+    pub(crate) fn new(node: &Arc<LocalNode>, first: Users) -> UserState {
         UserState {
+            node: Arc::clone(node),
             generation: AtomicU64::new(0),
             informed_at: AtomicU64::new(0),
             users: RwLock::new(Arc::new(first)),
@@ -145,26 +147,24 @@ impl UserState {
         *self.users.write() = Arc::new(users);
         self.generation.fetch_add(1, Ordering::Release);
     }
-}
 
-impl Shared {
     /// Counts and logs a command that was denied before it reached a worker.
-    pub fn note_denied(&self, command: &commands::Command, refused: Refused) {
-        self.stats.of(self.config.workers).denied_outside(command.index(), refused.reason);
+    pub(crate) fn note_denied(&self, command: &commands::Command, refused: Refused) {
+        self.node.stats.of(self.node.config.workers).denied_outside(command.index(), refused.reason);
         self.note_refused(refused);
     }
 
     /// Adds an entry to ACL LOG.
-    pub fn note_refused(&self, refused: Refused) {
-        let entries_max = self.platform.limits().acl_log_len_max;
-        self.users.log.lock().add(refused, self.clock.wall(), entries_max);
+    pub(crate) fn note_refused(&self, refused: Refused) {
+        let entries_max = self.node.platform.limits().acl_log_len_max;
+        self.log.lock().add(refused, self.node.clock.wall(), entries_max);
     }
 
     /// Whether protected mode refuses this address: see [`Limits::protected`](crate::Limits::protected).
-    pub fn refuses(&self, peer: IpAddr) -> bool {
+    pub(crate) fn refuses(&self, peer: IpAddr) -> bool {
         !peer.to_canonical().is_loopback()
             && self.users().default_user().is_open()
-            && self.platform.limits().protected
+            && self.node.platform.limits().protected
     }
 }
 

@@ -11,7 +11,7 @@ use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer_error;
 use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::parse::Argv;
 use crate::worker::queues::Queues;
 use crate::worker::request::log_denial;
@@ -32,7 +32,7 @@ pub(crate) fn find_command(
         Err(FindError::Uneven(name)) if is_in_multi => Ok(row(name)),
         Err(error) => {
             if let FindError::Arity(name) | FindError::Uneven(name) = error {
-                env.shared.stats.of(env.index).rejected(row(name).index());
+                env.node.stats.of(env.index).rejected(row(name).index());
             }
             Err(NotAdmitted::Rejected { error: error.to_string(), denial: None })
         }
@@ -61,19 +61,19 @@ fn source_of<'a>(env: &Env, id: SlabId, connection: &'a Connection) -> Source<'a
 pub(crate) fn admit_command(
     env: &Env,
     queues: &mut Queues,
-    eviction: &mut Eviction,
+    enforcer: &mut LimitEnforcer,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
 ) -> Result<(), NotAdmitted> {
     let mut verdict = admit::check(env.view(), source, command, args, || {
-        eviction.is_out_of_memory(env, queues, || source.partitions(&env.routing, command, args))
+        enforcer.is_out_of_memory(env, queues, || source.partitions(&env.routing, command, args))
     });
     // A command is counted on its client's node.
     if let Err(NotAdmitted::Rejected { denial, .. }) = &mut verdict
         && !matches!(source.entrance, Entrance::Peer)
     {
-        env.shared.stats.of(env.index).rejected(command.index());
+        env.node.stats.of(env.index).rejected(command.index());
         if let Some(entry) = denial.take() {
             log_denial(env, *entry);
         }
@@ -118,7 +118,7 @@ pub(crate) fn is_held_by_pause(env: &Env, Deferred { message, reply_to, .. }: &D
 pub(crate) fn admit_on_connection(
     env: &Env,
     queues: &mut Queues,
-    eviction: &mut Eviction,
+    enforcer: &mut LimitEnforcer,
     conn_id: SlabId,
     connection: &mut Connection,
     row: Option<&'static Command>,
@@ -126,5 +126,5 @@ pub(crate) fn admit_on_connection(
 ) -> Result<&'static Command, NotAdmitted> {
     let command = row.map_or_else(|| find_command(env, args, connection.transaction.is_some()), Ok)?;
     connection.session.last_command = command.name;
-    admit_command(env, queues, eviction, source_of(env, conn_id, connection), command, args).map(|()| command)
+    admit_command(env, queues, enforcer, source_of(env, conn_id, connection), command, args).map(|()| command)
 }

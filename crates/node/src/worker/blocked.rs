@@ -167,7 +167,7 @@ impl BlockedCommands {
     /// The [`Blocked::since`] of a new client: later than that of the one before, even by a coarse clock.
     pub(crate) fn next_since(&mut self, env: &Env) -> u64 {
         self.last_since =
-            env.shared.wall_origin.wrapping_add(env.shared.clock.mono().0).max(self.last_since + 1);
+            env.shared.wall_origin.wrapping_add(env.node.clock.mono().0).max(self.last_since + 1);
         self.last_since
     }
 

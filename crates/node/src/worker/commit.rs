@@ -77,7 +77,7 @@ pub(crate) fn attach_peers(
 ) {
     forget_abandoned_syncs(peers, env);
     let me = env.index;
-    let workers = env.shared.config.workers;
+    let workers = env.node.config.workers;
     let partition_locks = &env.partition_locks;
     for handle in partition_locks.iter().skip(me).step_by(workers) {
         let wants = |peer: &replication::Peer, last, committed| match peer.stage {
@@ -110,9 +110,7 @@ fn replicate_partition<'c>(
     let Some(state) = lock.switch_to(&env.partition_locks, partition) else { return };
     state.is_replication_queued = false;
     // A worker reads the clock after every command, but does not know when others have.
-    state
-        .change_times
-        .stamp(|| if env.shared.config.workers == 1 { env.now } else { env.shared.clock.mono() });
+    state.change_times.stamp(|| if env.node.config.workers == 1 { env.now } else { env.node.clock.mono() });
     // Whichever worker sends the records, the writer gets its invalidations before it can read again.
     notify.take_changes(env, partition, state);
     let sender = choose_sender(peers, env, partition, state);
@@ -120,7 +118,7 @@ fn replicate_partition<'c>(
         state.is_replication_queued = true;
         *lock = CachedGuard::default();
         let mail = if attach { Mail::Attach(partition) } else { Mail::Replicate(partition) };
-        return env.shared.post(sender, mail);
+        return env.node.post(sender, mail);
     }
     let links = &mut peers.links;
     let outbound = &peers.outbound;

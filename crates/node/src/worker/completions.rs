@@ -31,12 +31,12 @@ pub(crate) fn record_read(env: &Env, id: RequestId, routes: &[Route], reply: &[u
 
 /// Drops the records that are no longer needed, in the partitions that fall to one worker.
 pub(crate) fn sweep_completions(env: &Env, worker: usize, open: &AllOpen, passed_seconds: u16) {
-    let config = &env.shared.config;
+    let config = &env.node.config;
     let retention = Retention {
         passed_seconds,
         seconds_max: u16::try_from(config.forward_timeout.as_secs().max(1) * TIMEOUTS_KEPT)
             .unwrap_or(u16::MAX - 1),
-        bytes_max: env.shared.transit_ceiling().clamp(2 * REPLY_BYTES_MAX as u64, BYTES_MAX) as usize,
+        bytes_max: env.memory.usage.transit_ceiling().clamp(2 * REPLY_BYTES_MAX as u64, BYTES_MAX) as usize,
     };
 
     let is_done = |id: RequestId| {

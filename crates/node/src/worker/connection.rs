@@ -15,7 +15,7 @@ use crate::base::{Invalidation, Queued, SlabId};
 use crate::shared::pipe::{Channel, PipeClosed};
 use crate::transaction::Watched;
 use crate::worker::env::Env;
-use crate::worker::env::pressure::PRESSED_BYTES;
+use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use crate::worker::observe;
 use crate::worker::observe::{Progress, Timeline};
 use crate::worker::request::log_denial;
@@ -286,19 +286,19 @@ impl Connection {
         }
     }
 
-    /// Whether so much is in flight that the next command must wait. `is_pressed`: memory is short.
+    /// Whether so much is in flight that the next command must wait. `is_over_budget`: memory is short.
     #[inline]
-    pub(crate) fn is_saturated(&self, is_pressed: bool) -> bool {
+    pub(crate) fn is_saturated(&self, is_over_budget: bool) -> bool {
         !self.is_direct()
             && (self.slots.len() >= OPEN_REPLIES_MAX
-                || self.request_bytes > open_bytes_max(is_pressed)
-                || self.expects_much(is_pressed))
+                || self.request_bytes > open_bytes_max(is_over_budget)
+                || self.expects_much(is_over_budget))
     }
 
     /// Whether the replies expected from other nodes exceed the connection's byte limit.
     #[inline]
-    pub(crate) fn expects_much(&self, is_pressed: bool) -> bool {
-        self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > open_bytes_max(is_pressed)
+    pub(crate) fn expects_much(&self, is_over_budget: bool) -> bool {
+        self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > open_bytes_max(is_over_budget)
     }
 
     fn note_reply(&mut self, bytes: usize) {
@@ -527,8 +527,8 @@ impl Drop for PipeEnd {
 }
 
 #[inline]
-fn open_bytes_max(is_pressed: bool) -> usize {
-    if is_pressed { PRESSED_BYTES } else { OPEN_BYTES_MAX }
+fn open_bytes_max(is_over_budget: bool) -> usize {
+    if is_over_budget { OVER_BUDGET_BYTES } else { OPEN_BYTES_MAX }
 }
 
 pub(crate) fn end_transaction(connection: &mut Connection) {

@@ -1,6 +1,6 @@
 //! Background work between turns: expiry, defragmentation, compression and indexing.
 
-mod accesses;
+pub(super) mod accesses;
 mod defrag;
 mod expiry;
 
@@ -14,14 +14,7 @@ use stdx::Mono;
 #[derive(Default)]
 pub(crate) struct Cron {
     expiry: Expiry,
-    accesses: accesses::Pass,
-    /// When this worker next releases its free pages, and the passes that had ended at the last time.
-    release_at: Mono,
-    released_passes: u64,
-    /// When defragmentation is due, and when that is worth waking an idle worker.
-    defrag_at: Mono,
-    defrag_wake_at: Mono,
-    is_defrag_urgent: bool,
+    defragmenter: defrag::Defragmenter,
     /// When compression is due, and whether that is worth waking an idle worker.
     compress_at: Mono,
     is_compressing: bool,
@@ -32,13 +25,7 @@ pub(crate) struct Cron {
 impl Cron {
     /// When `tick` has work.
     pub(crate) fn next_tick(&self, env: &Env) -> Mono {
-        let next = if self.expiry.is_under_way() {
-            env.now
-        } else if env.now >= self.defrag_at {
-            self.defrag_at
-        } else {
-            self.defrag_wake_at
-        };
+        let next = if self.expiry.is_under_way() { env.now } else { self.defragmenter.next_tick(env.now) };
         let next = if self.is_compressing { next.min(self.compress_at) } else { next };
         self.index_at.map_or(next, |at| next.min(at))
     }
@@ -48,15 +35,13 @@ impl Cron {
         if self.expiry.is_under_way() {
             self.expire_slice(env, queues, notify);
         }
-        if env.now >= self.defrag_at {
-            self.defragment(env);
-        }
+        self.defragmenter.tick(env);
         if env.now >= self.compress_at {
-            (self.compress_at, self.is_compressing) = env.shared.compress_in_background(env.now);
+            (self.compress_at, self.is_compressing) = env.memory.compression.work_in_background(env.now);
         }
         if self.index_at.is_none_or(|at| env.now >= at) {
             let has_indexes = !env.routing.map.stores().indexes().is_empty();
-            self.index_at = has_indexes.then(|| env.shared.index_in_background(env.now)).flatten();
+            self.index_at = has_indexes.then(|| env.shared.indexes.work_in_background(env.now)).flatten();
         }
     }
 }

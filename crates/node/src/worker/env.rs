@@ -5,6 +5,8 @@ pub(crate) mod pressure;
 use crate::admit::NodeView;
 use crate::base::{Counter, Limits, Owner, ReplyTo, SlabId};
 use crate::partition::PartitionLocks;
+use crate::shared::all_memory::Memory;
+use crate::shared::local_node::LocalNode;
 use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Routing, Shared, Waker};
 use commands::events::Events;
@@ -22,6 +24,9 @@ pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
 pub(crate) struct Env {
     pub(super) index: usize,
     pub(super) shared: Arc<Shared>,
+    /// The parts of `shared` that every request needs.
+    pub(super) node: Arc<LocalNode>,
+    pub(super) memory: Memory,
     pub(super) partition_locks: Arc<PartitionLocks>,
     pub(super) routing: Arc<Routing>,
     pub(super) limits: Limits,
@@ -33,7 +38,7 @@ pub(crate) struct Env {
     /// When this turn began; `now` advances during the turn.
     pub(super) turn_began: Mono,
     /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
-    pub(super) is_pressed: bool,
+    pub(super) is_over_budget: bool,
     pub(super) input_bytes_max: usize,
     /// The traffic of this worker, in bytes, at which the next check is due.
     pub(super) pressure_due_at: u64,
@@ -54,21 +59,23 @@ impl Env {
     pub(crate) fn new(index: usize, shared: Arc<Shared>, now: Mono) -> Env {
         Env {
             index,
-            partition_locks: shared.partition_locks(),
-            routing: shared.routing(),
-            limits: shared.platform.limits(),
+            node: Arc::clone(&shared.node),
+            memory: shared.memory.clone(),
+            partition_locks: shared.node.partition_locks(),
+            routing: shared.node.routing(),
+            limits: shared.node.platform.limits(),
             limits_version: 0,
             now,
-            wall: shared.clock.wall(),
+            wall: shared.node.clock.wall(),
             random: Random::system(),
             turn_began: now,
-            is_pressed: false,
+            is_over_budget: false,
             input_bytes_max: CHOKE_BYTES,
             pressure_due_at: 0,
             reads_replicas: false,
             awaits_messages_until: Mono::default(),
             outage_since: None,
-            is_configuring: shared.shortcuts.has(Reason::ConfiguringStores),
+            is_configuring: shared.node.shortcuts.has(Reason::ConfiguringStores),
             shard_views: Vec::new(),
             shared,
         }
@@ -91,7 +98,7 @@ impl Env {
     }
 
     pub(crate) fn stat(&self, counter: Counter, by: u64) {
-        self.shared.count(self.index, counter, by);
+        self.node.count(self.index, counter, by);
     }
 
     pub(crate) fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
@@ -102,14 +109,14 @@ impl Env {
     pub(crate) fn refresh_limits(&mut self) {
         self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
         self.limits = self.shared.reload_limits();
-        self.shared.set_eviction_policy(self.limits.eviction);
-        self.shared.set_memory_limits(&self.limits);
-        self.shared.heed_new_compression_rules();
+        self.memory.eviction.set_policy(self.limits.eviction);
+        self.memory.set_limits(&self.limits);
+        self.memory.compression.heed_new_rules();
     }
 
     /// Whether no command waits for a partition without a primary any more: the others of its connection would too.
     pub(crate) fn is_long_outage(&self) -> bool {
-        self.outage_since.is_some_and(|since| self.now.since(since) >= self.shared.config.forward_timeout)
+        self.outage_since.is_some_and(|since| self.now.since(since) >= self.node.config.forward_timeout)
     }
 
     /// Twenty times a second.
@@ -119,12 +126,12 @@ impl Env {
 
     /// When a command that arrives now times out.
     pub(crate) fn deadline(&self) -> Mono {
-        self.now + self.shared.config.forward_timeout
+        self.now + self.node.config.forward_timeout
     }
 
     /// When a peer's request is returned: well before the sender times out, so it learns that nothing ran.
     pub(crate) fn deadline_for_link(&self) -> Mono {
-        self.now + self.shared.config.forward_timeout / 2
+        self.now + self.node.config.forward_timeout / 2
     }
 
     /// A `ReplyTo` without a recipient.
@@ -134,12 +141,12 @@ impl Env {
 
     /// Which events are published, if any.
     pub(crate) fn wanted_events(&self) -> Events {
-        self.shared.events.enabled()
+        self.node.events.enabled()
     }
 
     /// Whether this turn has taken so long that other connections must be served first.
     pub(crate) fn is_turn_over(&self) -> bool {
-        self.shared.clock.mono().since(self.turn_began) > TURN_TIME
+        self.node.clock.mono().since(self.turn_began) > TURN_TIME
     }
 
     /// [`Env::is_turn_over`] after a command that began at `started`, by its clock reading if it made one.
@@ -150,7 +157,7 @@ impl Env {
 
     /// Records the port of a new connection.
     pub(crate) fn note_local_port(&mut self, conn_id: SlabId, port: Option<u16>) {
-        let is_shard_port = port.is_some() && port == self.shared.platform.shard_port();
+        let is_shard_port = port.is_some() && port == self.node.platform.shard_port();
         self.set_shard_view(conn_id, is_shard_port.then_some(true));
     }
 
@@ -173,6 +180,6 @@ impl Env {
     pub(crate) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
         let shared = Arc::downgrade(&self.shared);
         let worker = self.index;
-        Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
+        Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.node.post(worker, mail())))
     }
 }

@@ -13,7 +13,7 @@ use stdx::{Mono, NodeId};
 
 /// How far a worker is with keeping its node and stores within their memory limits.
 #[derive(Default)]
-pub(crate) struct Eviction {
+pub(crate) struct LimitEnforcer {
     /// Data exceeds the memory limit, and some of it can be evicted.
     is_evicting: bool,
     /// The same for the limit of some store.
@@ -27,7 +27,7 @@ pub(crate) struct Eviction {
     pub(crate) has_grown: bool,
 }
 
-impl Eviction {
+impl LimitEnforcer {
     /// Whether `tick` has work.
     pub(crate) fn has_work(&self, env: &Env) -> bool {
         let has_store_work =
@@ -43,7 +43,7 @@ impl Eviction {
             env.shared.backfill();
         }
         if registers_keys(env) {
-            env.shared.enrol();
+            env.memory.eviction.enrol();
         }
         if self.is_evicting {
             self.make_room(env, queues, Duration::ZERO);

@@ -17,7 +17,7 @@ use crate::execute::{Executed, Executor};
 use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::eviction::store_memory::admit_to_store;
 use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
@@ -35,7 +35,7 @@ pub(crate) struct LocalRunner<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) eviction: &'w mut Eviction,
+    pub(super) enforcer: &'w mut LimitEnforcer,
 }
 
 impl LocalRunner<'_> {
@@ -49,7 +49,7 @@ impl LocalRunner<'_> {
         let mut woken = Vec::new();
         let mut refused = Vec::new();
         let mut unlocked = Vec::new();
-        let notes_events = self.env.shared.events.enabled().is_on();
+        let notes_events = self.env.node.events.enabled().is_on();
         let (events, published) = self.notify.buffers();
         let mut executor = Executor {
             shared: &self.env.shared,
@@ -67,7 +67,7 @@ impl LocalRunner<'_> {
             to_replicate: &mut self.queues.to_replicate,
             defers_replication: false,
             // With `acks primary` nothing else would slow writers down to what replicas take.
-            waits_for_replicas: self.env.shared.config.wait_for_in_sync || self.env.is_pressed,
+            waits_for_replicas: self.env.node.config.wait_for_in_sync || self.env.is_over_budget,
             notes_events,
             encodes: notes_events,
             origin: None,
@@ -86,7 +86,7 @@ impl LocalRunner<'_> {
             idempotence: self.env.limits.idempotence,
             limits: &self.env.limits,
             calls: &mut self.queues.calls,
-            stats: self.env.shared.stats.of(self.env.index),
+            stats: self.env.node.stats.of(self.env.index),
         };
         let result = run(&mut executor);
         // Scripts and transactions read the clock anew, and later commands must not see an earlier time.
@@ -114,7 +114,7 @@ impl LocalRunner<'_> {
     ) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let mark = out.len();
-        if self.env.shared.store_limits.exist()
+        if self.env.memory.store_limits.exist()
             && (meta.scope == Scope::Keys || meta.scope.is_attempt())
             && let Some(error) = admit_to_store(self.env, self.queues, command, args, meta.db)?
         {

@@ -5,7 +5,7 @@ pub(crate) mod peer_batch;
 
 use self::batch::replies::Replies;
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::parse::ParsedBatch;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
@@ -25,7 +25,7 @@ pub(crate) struct FastPath<'w> {
     pub(super) env: &'w mut Env,
     pub(super) queues: &'w mut Queues,
     pub(super) peers: &'w mut PeerLinks,
-    pub(super) eviction: &'w mut Eviction,
+    pub(super) enforcer: &'w mut LimitEnforcer,
 }
 
 impl BatchBuffers {

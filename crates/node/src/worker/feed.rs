@@ -111,7 +111,7 @@ pub(crate) fn begin_feed(
             .then_some(crate::base::errors::TOO_NEW))
         .or(is_of_lost_history(env, args.at(1)).then_some(HAS_LOST_KEYS))
         .or(is_fed.then_some("ERR this connection is being fed already"))
-        .or((env.shared.follower_infos().len() >= FOLLOWERS_MAX)
+        .or((env.shared.followers.infos().len() >= FOLLOWERS_MAX)
             .then_some("NOMASTERLINK this node has too many followers: use another"));
     if let Some(refusal) = refusal {
         return answer(env, connection, Err(refusal), mode);
@@ -129,11 +129,11 @@ pub(crate) fn begin_feed(
     let follower =
         options.standby.unwrap_or_else(|| stdx::hash::hash64(env.routing.me.0, address.as_bytes()));
     let offset = protocol::parse_i64(args.at(2)).and_then(|it| u64::try_from(it).ok()?.checked_sub(1));
-    let after = env.shared.with_follower(follower, |known| {
+    let after = env.shared.followers.with_follower(follower, |known| {
         (known.client, known.stored) = (Some((session.id, address)), 0);
         if options.standby.is_some() {
             return Some(vec![offset?]).filter(|_| {
-                args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.present_cut())
+                args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.cuts.present())
             });
         }
         known.offsets.retain(|(end, _)| Some(*end) == offset && args.at(1) == known.replid.as_bytes());
@@ -261,7 +261,7 @@ impl Feed {
         let env = &mut worker.env;
         let purpose = match (self.stage, ended) {
             (Stage::New, _) if self.options.standby.is_none() => {
-                let refusal = env.shared.with_follower(follower, |it| it.refusal.clone());
+                let refusal = env.shared.followers.with_follower(follower, |it| it.refusal.clone());
                 refusal.filter(|(_, until)| env.now < *until).map_or(Ok(()), |(text, _)| Err(text))?;
                 self.stage = Stage::Checking;
                 Purpose::Check(self.capabilities(env))
@@ -273,7 +273,7 @@ impl Feed {
                     true => format!("{}{:016x}", replid_prefix(env), env.random.next_u64()),
                     false => cluster_replid(env),
                 };
-                env.shared.with_follower(follower, |it| {
+                env.shared.followers.with_follower(follower, |it| {
                     (it.replid, it.reached, it.offsets) = (replid.clone(), 0, [].into());
                 });
                 self.stage = Stage::Syncing;
@@ -291,7 +291,7 @@ impl Feed {
     }
 
     fn refuse(&self, env: &Env, text: String) -> String {
-        env.shared.with_follower(self.pull.follower, |it| {
+        env.shared.followers.with_follower(self.pull.follower, |it| {
             (it.refusal, it.offsets) = (Some((text.clone(), env.now + REFUSAL_LIFE)), [].into());
         });
         text
@@ -300,7 +300,7 @@ impl Feed {
     /// Returns whether the follower may be sent more.
     fn take_acknowledgement(&mut self, env: &Env, options: &mut SyncOptions) -> Result<bool, String> {
         if std::mem::take(&mut options.wants_rest) {
-            self.drained_in = Some(env.shared.present_cut() + DRAIN_CUTS);
+            self.drained_in = Some(env.shared.cuts.present() + DRAIN_CUTS);
         }
         let acknowledged = options.acknowledged.take();
         if acknowledged.is_some() || self.stage != Stage::Streaming {
@@ -313,10 +313,10 @@ impl Feed {
         if env.now.since(self.heard_at) > env.limits.replication_timeout {
             return Err("it has been silent for longer than repl-timeout".to_owned());
         }
-        if env.shared.serving.is_cut_off() || env.routing.site.is_syncing {
+        if env.node.serving.is_cut_off() || env.routing.site.is_syncing {
             return Err("this node cannot serve now".to_owned());
         }
-        env.shared.with_follower(self.pull.follower, |known| {
+        env.shared.followers.with_follower(self.pull.follower, |known| {
             known.client.as_ref().filter(|it| it.0 == self.client).ok_or("it has connected again")?;
             if let Some(offset) = acknowledged.filter(|_| self.stage == Stage::Streaming) {
                 while known.offsets.get(1).is_some_and(|(end, _)| *end <= offset) {
@@ -456,7 +456,7 @@ impl Feed {
 
     fn note_offset(&self, env: &Env) {
         if self.options.standby.is_none() {
-            env.shared.with_follower(self.pull.follower, |it| {
+            env.shared.followers.with_follower(self.pull.follower, |it| {
                 it.offsets.push_back((self.offset, self.pull.after.clone()));
             });
         }
@@ -466,6 +466,7 @@ impl Feed {
         let client = worker
             .env
             .shared
+            .followers
             .with_follower(self.pull.follower, |it| it.client.take_if(|it| it.0 == self.client));
         if !self.is_own {
             tracing::warn!(follower = client.map(|it| it.1), reason, "a follower is not fed any more");

@@ -275,12 +275,12 @@ fn answered(stats: &Stats, client: &mut Client<'_>, requests: u64, times: Times)
 #[inline]
 fn end_of(env: &mut Env, started: Mono) -> Mono {
     if env.now == started {
-        env.now = env.shared.clock.mono();
+        env.now = env.node.clock.mono();
     }
     env.now
 }
 
 #[inline(always)]
 fn stats_of(env: &Env) -> &Stats {
-    env.shared.stats.of(env.index)
+    env.node.stats.of(env.index)
 }

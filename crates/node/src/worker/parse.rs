@@ -514,7 +514,7 @@ fn parse_batches(
         routing: &env.routing,
         dialect: &env.shared.dialect,
         slot_map: slot_map_of(env, connection),
-        seed: env.shared.hash_seed(),
+        seed: env.node.hash_seed(),
         db: connection.session.db,
     };
     batch.parse(conn_id, unparsed, &limits, most, &placing);

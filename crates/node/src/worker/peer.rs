@@ -115,7 +115,7 @@ impl PeerLinks {
             self.link_has_sent(env, queues, key);
             self.release_stalled_request(env, key);
         }
-        env.shared.memory.of_worker(env.index).note_links(allocated_bytes);
+        env.memory.usage.of_worker(env.index).note_links(allocated_bytes);
         bytes
     }
 

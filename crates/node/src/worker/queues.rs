@@ -108,7 +108,7 @@ impl Queues {
         for (worker, partition) in workers {
             match usize::from(worker) {
                 worker if worker == env.index => self.unlocked.push(partition),
-                worker => env.shared.post(worker, Mail::Unlocked(partition)),
+                worker => env.node.post(worker, Mail::Unlocked(partition)),
             }
         }
     }

@@ -28,7 +28,7 @@ type Deliveries = Vec<(ReplyTo, Delivery)>;
 /// Hands a delivery to its owner.
 pub(crate) fn deliver(worker: &mut Worker, reply_to: ReplyTo, delivery: Delivery) {
     if usize::from(reply_to.worker) != worker.env.index {
-        worker.env.shared.post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, delivery)]));
+        worker.env.node.post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, delivery)]));
         return;
     }
     if matches!(delivery, Delivery::Unconfirmed { wrote: true }) {
@@ -74,7 +74,7 @@ pub(crate) fn release_all(worker: &mut Worker, released: &mut Vec<ReplyTo>, by: 
         }
     }
     for (index, deliveries) in elsewhere {
-        worker.env.shared.post(usize::from(index), Mail::Deliver(deliveries));
+        worker.env.node.post(usize::from(index), Mail::Deliver(deliveries));
     }
 }
 

@@ -173,10 +173,8 @@ pub(crate) fn is_ordered(env: &Env, command: &Command, args: Args<'_>) -> bool {
 /// Whether this node uses and grants read leases. Only primaries raise `keymiss` events.
 #[inline]
 pub(crate) fn allows_replica_reads(env: &Env) -> bool {
-    let events = env.shared.events.enabled();
-    env.limits.replica_reads
-        && env.shared.config.wait_for_in_sync
-        && !(events.is_on() && events.tells_misses())
+    let events = env.node.events.enabled();
+    env.limits.replica_reads && env.node.config.wait_for_in_sync && !(events.is_on() && events.tells_misses())
 }
 
 pub(crate) fn log_denial(env: &Env, refused: Refused) {

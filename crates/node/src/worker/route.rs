@@ -76,7 +76,7 @@ pub(crate) fn submit(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u
         out.extend_from_slice(CLUSTER_DOWN);
         return Outcome::Ready;
     }
-    if worker.env.shared.serving.is_cut_off() {
+    if worker.env.node.serving.is_cut_off() {
         out.extend_from_slice(NO_QUORUM);
         return Outcome::Ready;
     }
@@ -94,7 +94,7 @@ fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Opt
     if let ControlFlow::Break(outcome) = pass_stores(&worker.env, call, out) {
         return outcome;
     }
-    if worker.env.shared.serving.is_cut_off()
+    if worker.env.node.serving.is_cut_off()
         && let Some(outcome) = attempt_copies(worker, call, out)
     {
         return Some(outcome);
@@ -234,7 +234,7 @@ fn run_here_for(
     let Invocation { command, args, meta, .. } = *call;
     let mark = out.len();
     let evicts_after =
-        worker.eviction.make_room_for_value(&worker.env, &mut worker.queues, command, args, meta.db);
+        worker.enforcer.make_room_for_value(&worker.env, &mut worker.queues, command, args, meta.db);
     let has_several_keys = || {
         matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
             && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
@@ -247,7 +247,7 @@ fn run_here_for(
         Err(_) => worker.queues.calls.clear(),
     }
     if let Some(patience) = evicts_after {
-        worker.eviction.make_room(&worker.env, &mut worker.queues, patience);
+        worker.enforcer.make_room(&worker.env, &mut worker.queues, patience);
     }
     match ran {
         // One key is unlocked sooner or later; several might never be unlocked at the same time.
@@ -360,8 +360,8 @@ pub(crate) fn read_replica(
         && connection.pending().admits_replica_read(location.locator.hash(), env.limits.has_strict_pipelines)
         && connection.session.tracking.is_none()
         && !knows_cluster(env, conn_id, connection)
-        && !env.shared.is_tracking_hot_keys()
-        && env.shared.may_serve(env.now);
+        && !env.shared.telemetry.is_tracking_hot_keys()
+        && env.node.may_serve(env.now);
     let Some(handle) = env.partition_locks.get(location.partition).filter(|_| is_open) else {
         return false;
     };
@@ -369,5 +369,5 @@ pub(crate) fn read_replica(
     let mut reader = ReplicaReader::new(env, &mut worker.queues.for_primaries);
     let reply = &mut Reply::new(out, meta.version);
     let lookups = reader.run(&mut handle.state.lock(), location, read, args, client, reply);
-    lookups.inspect(|lookups| env.shared.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
+    lookups.inspect(|lookups| env.node.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
 }

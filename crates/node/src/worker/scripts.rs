@@ -117,7 +117,7 @@ pub(crate) fn script_of(
 ) -> Option<Result<Option<Script>, String>> {
     Some(match check_script(env, scripted, args) {
         // Without a lease this node may lack the newest libraries, as when it has just started.
-        Err(text) if text == Refused::NoFunction.text() && !env.shared.may_serve(env.now) => {
+        Err(text) if text == Refused::NoFunction.text() && !env.node.may_serve(env.now) => {
             return None;
         }
         Err(text) => Err(text),

@@ -47,7 +47,7 @@ pub(crate) fn run_session(
         // This worker applies the change at once, the others on their next tick.
         worker.env.refresh_limits();
         worker.peers.send_settings(&worker.env, &mut worker.queues);
-        worker.eviction.make_room(&worker.env, &mut worker.queues, Duration::ZERO);
+        worker.enforcer.make_room(&worker.env, &mut worker.queues, Duration::ZERO);
     }
     let failed = observe::error(&worker.env, &bytes);
     // Confirmations of subscriptions are messages, not replies.

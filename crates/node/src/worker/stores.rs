@@ -65,6 +65,6 @@ impl StoreChanges {
         let is_reporting = Arc::clone(&self.is_reporting);
         // The map shows whether it has arrived.
         let answer = Box::new(move |_| is_reporting.store(false, Ordering::Release));
-        env.shared.platform.propose(cluster::MapCommand::Stores(report), answer);
+        env.node.platform.propose(cluster::MapCommand::Stores(report), answer);
     }
 }

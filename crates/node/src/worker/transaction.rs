@@ -34,7 +34,7 @@ use crate::worker::blocked::BlockedCommands;
 use crate::worker::clients::Clients;
 use crate::worker::deferred::DeferredCommands;
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::execute::LocalRunner;
 use crate::worker::fan_out::FanOuts;
 use crate::worker::notify::{Notifications, Notifier};
@@ -91,7 +91,7 @@ pub(crate) struct TransactionRunner<'w> {
     pub(super) blocking: &'w BlockedCommands,
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) eviction: &'w mut Eviction,
+    pub(super) enforcer: &'w mut LimitEnforcer,
 }
 
 impl TransactionRunner<'_> {
@@ -124,8 +124,8 @@ impl TransactionRunner<'_> {
 
     #[inline(always)]
     fn local(&mut self) -> LocalRunner<'_> {
-        let Self { env, queues, notify, scripts, eviction, .. } = self;
-        LocalRunner { env, queues, notify, scripts, eviction }
+        let Self { env, queues, notify, scripts, enforcer, .. } = self;
+        LocalRunner { env, queues, notify, scripts, enforcer }
     }
 }
 

@@ -53,7 +53,7 @@ impl Executor<'_> {
         let CallWithCopies { command, run, args, version, copies, foreign } = call;
         let mut scratches = Scratch::filled(
             foreign.iter().map(|id| {
-                (*id, imported.remove(id).unwrap_or_else(|| Partition::new(self.shared.hash_seed())))
+                (*id, imported.remove(id).unwrap_or_else(|| Partition::new(self.shared.node.hash_seed())))
             }),
             copies,
             self.partition_locks.len(),

@@ -114,7 +114,7 @@ impl Executor<'_> {
         // No commit follows. If the read is repeated, its coordinator says that it has been counted.
         self.release_lookups(true);
         // Under the mutexes, so that it is later than every change.
-        let now = self.shared.clock.mono();
+        let now = self.shared.node.clock.mono();
         let mut counters = vec![0; states.len()];
         for ((partition, key), db) in step.unlocked.iter().copied() {
             let Ok(at) = states.binary_search_by_key(&partition, |(id, _)| *id) else { continue };
@@ -199,7 +199,7 @@ impl Executor<'_> {
         let mut gates = 0;
         let mut is_whole = true;
         // With `acks primary`, WAIT counts the replicas that do not lag.
-        self.defers_replication = self.shared.config.wait_for_in_sync && !is_awaited;
+        self.defers_replication = self.shared.node.config.wait_for_in_sync && !is_awaited;
         for route in routes {
             let is_done = self.at_primary(*route, |executor, partition, state| {
                 let mut states = [(partition, state)];
@@ -211,7 +211,7 @@ impl Executor<'_> {
                     }
                     executed = executor.commit_branches(id, &mut states);
                     states[0].1.trust_last_record();
-                    states[0].1.change_times.stamp(|| executor.shared.clock.mono());
+                    states[0].1.change_times.stamp(|| executor.shared.node.clock.mono());
                 }
                 // Without that setting, it waits at most for woken clients so far.
                 if executed.gates == 0 || !executor.waits_for_replicas {
@@ -262,7 +262,7 @@ impl Executor<'_> {
         // A partition that has been drained for its hand-over logs nothing more.
         let is_drained =
             |(_, state): &LockedState<'_>| state.is_handing_over && state.branches.open.is_empty();
-        if !self.shared.may_serve(self.now) || states.iter().any(is_drained) {
+        if !self.shared.node.may_serve(self.now) || states.iter().any(is_drained) {
             return None;
         }
         let mut votes = Votes::default();
@@ -285,7 +285,7 @@ impl Executor<'_> {
 
     /// Removes outcome records of a partition.
     pub(crate) fn forget(&mut self, route: Route, ids: impl Iterator<Item = TransactionId>) {
-        self.defers_replication = self.shared.config.wait_for_in_sync;
+        self.defers_replication = self.shared.node.config.wait_for_in_sync;
         self.at_primary(route, |executor, partition, state| {
             if !state.is_handing_over {
                 ids.for_each(|id| state.forget(id));
@@ -317,7 +317,7 @@ impl Executor<'_> {
         }
         let executed = body(self, route.partition, &mut state);
         drop(state);
-        executed.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
+        executed.garbage.into_iter().for_each(|garbage| self.shared.node.free(garbage));
         true
     }
 

@@ -59,7 +59,7 @@ impl Executor<'_> {
         }
         if step.is_unlocked() {
             body(self, &mut states, &mut step.out);
-            self.shared.events.note(self.events);
+            self.shared.node.events.note(self.events);
             return Ok(());
         }
         let id = step.header.id;
@@ -93,10 +93,10 @@ impl Executor<'_> {
         if states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
             return Err(Stop::Refused(Refused::NoReplicas));
         }
-        if self.shared.shortcuts.cannot_persist() {
+        if self.shared.node.shortcuts.cannot_persist() {
             // An older node would not know the refusal.
             let waits = self.awaits_takeover(states)
-                || self.shared.map().feature_level() < cluster::FeatureLevel::V0_2;
+                || self.shared.node.map().feature_level() < cluster::FeatureLevel::V0_2;
             return Err(if waits { UNAVAILABLE } else { Stop::Refused(Refused::CannotPersist) });
         }
         Ok(())
@@ -141,7 +141,7 @@ impl Executor<'_> {
             Ok(()) => {
                 step.header.holds_locks = true;
                 state.open_branch(id, step.link, self.now, time);
-                self.shared.note_transactions(lock.0);
+                self.shared.transactions.note_active(lock.0);
                 if self.awaits_readers(state, name) {
                     step.awaited = Some((step.conflict(lock), self.now));
                     return Err(Stop::Wait(None));
@@ -181,7 +181,7 @@ impl Executor<'_> {
                 return Err(Stop::Wait(None));
             }
         }
-        if self.shared.may_serve(self.now) { Ok(()) } else { Err(Stop::Wait(None)) }
+        if self.shared.node.may_serve(self.now) { Ok(()) } else { Err(Stop::Wait(None)) }
     }
 }
 

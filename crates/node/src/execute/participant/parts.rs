@@ -36,7 +36,7 @@ impl Executor<'_> {
                 {
                     out.extend_from_slice(&effects);
                     // The staged value may grow on this node faster than free pages are purged.
-                    executor.shared.platform.release_block(effects.into());
+                    executor.shared.node.platform.release_block(effects.into());
                     let is_last = workspace.result.is_empty();
                     append_tail(if is_last { b"" } else { b"more" }, out);
                     if is_last {
@@ -95,7 +95,7 @@ impl Executor<'_> {
             return Ok(());
         };
         // The result is not in the data heap, so it cannot reuse the pages of a value that was just deleted.
-        self.shared.platform.purge_before_burst(self.shared.memory.limit());
+        self.shared.node.platform.purge_before_burst(self.shared.memory.usage.limit());
         let mut ran = None;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
             let Some(at) = states.iter().position(|(partition, _)| *partition == route.partition) else {
@@ -103,7 +103,7 @@ impl Executor<'_> {
             };
             let workspace = states[at].1.workspace(id, part.name);
             let mut operands = workspace.map(|it| std::mem::take(&mut it.operands)).unwrap_or_default();
-            let part_bytes = executor.shared.part_bytes();
+            let part_bytes = executor.shared.memory.usage.part_bytes();
             executor.parts =
                 Some(Box::new(Parts { name: part.name.to_vec(), part_bytes, bytes_max, ..Parts::default() }));
             ran = executor.run_with_copies(call, states, &mut operands, out).map(|()| operands);
@@ -163,7 +163,7 @@ impl Executor<'_> {
         if let Some((to_db, numbers)) = part.data.split_first() {
             position.extend(numbers.as_chunks().0.iter().copied().map(u64::from_le_bytes));
             let name = if part.task == Task::ReadKey { key } else { part.name };
-            entry.read_part(*to_db, name, &mut position, self.shared.part_bytes(), &mut effects);
+            entry.read_part(*to_db, name, &mut position, self.shared.memory.usage.part_bytes(), &mut effects);
         }
         if part.task != Task::ReadValue && position.is_empty() {
             effects.push(&Effect::ExpireAt { db, key, at: entry.expire_at() });
@@ -206,7 +206,7 @@ impl Executor<'_> {
             let store = workspace
                 .operands
                 .entry(partition)
-                .or_insert_with(|| Partition::new(self.shared.hash_seed()));
+                .or_insert_with(|| Partition::new(self.shared.node.hash_seed()));
             store.apply(&effect, hash, self.wall).then_some(()).ok_or(UNAVAILABLE)?;
         }
         Ok(true)
@@ -226,7 +226,7 @@ impl Executor<'_> {
         let result = body(self, step, &mut state);
         let garbage = state.store.take_garbage();
         drop(state);
-        self.shared.free(garbage);
+        self.shared.node.free(garbage);
         result
     }
 }

@@ -37,7 +37,8 @@ impl Executor<'_> {
                 self.give_way_on_key(step, state, *lock, mode)?;
             } else if mode == Mode::Exclusive && !state.branches.has(step.header.id) {
                 // It cannot restart for every reservation in the cluster. Those that it blocks expire.
-                let made_by = Wall(self.shared.time_of_age(step.header.age_us).0 + CLOCK_SKEW_MS);
+                let made_by =
+                    Wall(self.shared.transactions.time_of_age(step.header.age_us).0 + CLOCK_SKEW_MS);
                 if state.blocked.holds_all_keys(made_by, self.reply_to.worker) {
                     return Err(WAIT);
                 }

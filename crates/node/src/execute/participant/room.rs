@@ -44,28 +44,31 @@ impl Executor<'_> {
         if state.record_bytes() > UNSENT_PARTS_MAX * LARGE_BYTES {
             self.wait_up_to(step, PACE_MAX)?;
         }
-        let limit = self.shared.memory.limit();
+        let limit = self.shared.memory.usage.limit();
         if limit == 0 {
             return Ok(true);
         }
 
         let lag = limit / LAG_SHARE;
-        let evicts = self.shared.eviction.evicts();
-        let excess_max =
-            need.freed_bytes.min(self.shared.excess_bytes_max()).max(if need.bytes == 0 { lag } else { 0 });
+        let evicts = self.shared.memory.eviction.evicts();
+        let excess_max = need
+            .freed_bytes
+            .min(self.shared.memory.usage.excess_bytes_max())
+            .max(if need.bytes == 0 { lag } else { 0 });
         let is_refused = |bytes| state.credits.iter().any(|credit| credit.shortfall(bytes) > excess_max);
         let above = |bytes: u64| bytes.saturating_sub(limit);
-        let kept = self.shared.memory_kept();
+        let kept = self.shared.memory.usage.kept_bytes();
         self.await_freeing(step)?;
         // The transaction keeps its earlier values until it ends, even those that it has replaced.
         if need.earlier_bytes > 0
             && need.bytes > 0
-            && above(kept + need.earlier_bytes + need.bytes) > self.shared.memory.data.uncounted_bytes_max()
+            && above(kept + need.earlier_bytes + need.bytes)
+                > self.shared.memory.usage.data.uncounted_bytes_max()
         {
             return Ok(false);
         }
         if !evicts {
-            let fits = above(kept + self.shared.uncounted_bytes() + need.bytes) <= excess_max
+            let fits = above(kept + self.shared.memory.usage.uncounted_bytes() + need.bytes) <= excess_max
                 && !is_refused(need.bytes);
             if !fits {
                 self.wait_up_to(step, DELAY_MAX)?;
@@ -86,10 +89,10 @@ impl Executor<'_> {
 
     /// Waits while much that was deleted has yet to be freed.
     pub(super) fn await_freeing(&self, step: &mut Step) -> Result<(), Stop> {
-        let limit = self.shared.memory.limit();
+        let limit = self.shared.memory.usage.limit();
         // The pages of a value are free only once all of it is.
         let tolerated = if step.shortage.since.is_some() { LARGE_BYTES as u64 } else { limit / LAG_SHARE };
-        if limit > 0 && self.shared.platform.discarded_bytes() > tolerated {
+        if limit > 0 && self.shared.node.platform.discarded_bytes() > tolerated {
             self.wait_up_to(step, self.room_wait_max())?;
         }
         Ok(())
@@ -98,43 +101,43 @@ impl Executor<'_> {
     /// Counts what a script has written, or a command has copied. A loop would fill the memory with effects.
     pub(super) fn count_effects(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> Option<Refused> {
         for (_, state) in states.iter_mut().filter(|(_, state)| state.store.has_garbage()) {
-            self.shared.free(state.store.take_garbage());
+            self.shared.node.free(state.store.take_garbage());
         }
         let bytes = states.iter_mut().filter_map(|(_, state)| state.measure_branch(id)).max()?;
         let copies =
             if states.iter().any(|(_, state)| state.is_logged()) { EFFECT_COPIES } else { UNLOGGED_COPIES };
-        (!self.shared.may_keep_for_commit(bytes, copies)).then_some(Refused::NoRoom)
+        (!self.shared.memory.usage.may_keep_for_commit(bytes, copies)).then_some(Refused::NoRoom)
     }
 
     /// What a workspace may take without any eviction.
     pub(super) fn workspace_room_at_hand(&self) -> u64 {
-        self.shared.room_up_to(self.shared.memory.limit() / LAG_SHARE)
+        self.shared.memory.usage.room_up_to(self.shared.memory.usage.limit() / LAG_SHARE)
     }
 
     /// Whether a workspace that has `held` bytes may grow.
     pub(super) fn fits_in_workspace(&self, step: &mut Step, held: u64, need: Need) -> Result<bool, Stop> {
-        let excess_max = self.shared.excess_bytes_max();
+        let excess_max = self.shared.memory.usage.excess_bytes_max();
         if need.bytes <= self.workspace_room_at_hand() {
             return Ok(true);
         }
-        if need.locked_bytes + held + need.bytes > self.shared.memory.limit() + excess_max {
+        if need.locked_bytes + held + need.bytes > self.shared.memory.usage.limit() + excess_max {
             return Ok(false);
         }
-        let wanted_bytes = (held + need.bytes).saturating_sub(self.shared.memory.limit() / LAG_SHARE);
+        let wanted_bytes = (held + need.bytes).saturating_sub(self.shared.memory.usage.limit() / LAG_SHARE);
         // No key is evicted for what could not be stored anyway.
-        let evicts =
-            self.shared.eviction.evicts() && need.locked_bytes + need.bytes <= self.shared.memory.limit();
+        let evicts = self.shared.memory.eviction.evicts()
+            && need.locked_bytes + need.bytes <= self.shared.memory.usage.limit();
         step.shortage.wanted_bytes = evicts.then_some(wanted_bytes);
-        if evicts && !step.shortage.is_exhausted || self.shared.workspace_bytes() > held {
+        if evicts && !step.shortage.is_exhausted || self.shared.memory.usage.workspace_bytes() > held {
             self.wait_up_to(step, self.room_wait_max())?;
         }
         self.wait_up_to(step, COMMIT_DELAY_MAX)?;
-        Ok(need.bytes <= self.shared.room_up_to(excess_max))
+        Ok(need.bytes <= self.shared.memory.usage.room_up_to(excess_max))
     }
 
     /// Less than the patience of a step.
     fn room_wait_max(&self) -> Duration {
-        self.shared.config.forward_timeout / 2
+        self.shared.node.config.forward_timeout / 2
     }
 
     fn wait_up_to(&self, step: &mut Step, longest: Duration) -> Result<(), Stop> {

@@ -34,7 +34,7 @@ impl Executor<'_> {
     /// Begins a step, or continues one that has waited.
     pub(super) fn resume_time(&mut self, step: &mut Step) -> Result<(), Stop> {
         // The turn may have begun long ago.
-        self.wall = self.shared.clock.wall();
+        self.wall = self.shared.node.clock.wall();
         if let Some((since, lock)) = step.time.waiting
             && self.now.since(since) > WAIT_MAX.max(step.header.elapsed)
             && !planted("keep-the-time-while-waiting")
@@ -75,7 +75,7 @@ impl Executor<'_> {
             return false;
         }
         let held = state.branches.locks.mode_held(header.id, step.name_of(key.hash));
-        let clock = &self.shared.clock;
+        let clock = &self.shared.node.clock;
         // Nothing is removed or written under a lock, but others may list the keys under a shared one.
         let has_expired = has_expiries && {
             let now = clock.wall();
@@ -91,7 +91,7 @@ impl Executor<'_> {
         let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&step.routes);
         self.admit_step(&step.header, &step.routes, &states)?;
-        let clock = &self.shared.clock;
+        let clock = &self.shared.node.clock;
         let elapsed = if step.header.uses_time { step.header.elapsed } else { Duration::ZERO };
         let began_us = clock.wall_us().saturating_sub(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX));
         let after_writes = states.iter_mut().map(|(_, state)| state.time_after_writes_us(ALL_KEYS, clock));

@@ -80,17 +80,17 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn clock(&mut self) -> Duration {
-        self.executor.shared.clock.cpu_time()
+        self.executor.shared.node.clock.cpu_time()
     }
 
     fn tick(&mut self) -> Tick {
-        self.ticked_at = self.executor.shared.clock.mono();
+        self.ticked_at = self.executor.shared.node.clock.mono();
         self.ran.is_given_up |= self.ticked_at.since(self.started) > INLINE_MAX;
         if self.ran.is_given_up { Tick::Kill } else { Tick::Continue }
     }
 
     fn is_slow(&mut self) -> bool {
-        self.executor.shared.clock.mono().since(self.ticked_at) > TICK_TIME
+        self.executor.shared.node.clock.mono().since(self.ticked_at) > TICK_TIME
     }
 }
 
@@ -142,7 +142,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let reduced =
             self.rules.caller.as_ref().and_then(|caller| without_token(&caller.user, *db, command, args));
         let args = reduced.as_deref().map_or(args, Args::new);
-        let started = self.executor.shared.clock.mono();
+        let started = self.executor.shared.node.clock.mono();
         let before = reply.len();
         let has_run = if command.run.is_keyed() {
             self.run_on_keys(command, args, reply).is_some()
@@ -187,7 +187,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             (self.reached.some(&ids), None)
         };
         if self.executor.refuses_write(&states, command) && !self.executor.awaits_takeover(&states) {
-            let cannot_persist = self.executor.shared.shortcuts.cannot_persist();
+            let cannot_persist = self.executor.shared.node.shortcuts.cannot_persist();
             reply.error(if cannot_persist {
                 crate::base::errors::CANNOT_PERSIST
             } else {
@@ -245,7 +245,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let mut host = NodeHost {
             script_time_us,
             held: Some(RefCell::new(&mut self.reached.locked)),
-            ..NodeHost::new(shared, reply_to.worker, outgoing, shared.clock.mono())
+            ..NodeHost::new(shared, reply_to.worker, outgoing, shared.node.clock.mono())
         };
         self.rules.ask_node(&mut host, db, published, command, args, reply);
         self.ran.databases.insert(*db);

@@ -99,7 +99,11 @@ impl Rules {
                 *db = session.db;
             }
             Run::Nodes { .. }
-                if !host.shared.may_keep_for_commit(published.len_bytes() as u64, MESSAGE_COPIES) =>
+                if !host
+                    .shared
+                    .memory
+                    .usage
+                    .may_keep_for_commit(published.len_bytes() as u64, MESSAGE_COPIES) =>
             {
                 reply.error(commands::error::NO_ROOM);
             }

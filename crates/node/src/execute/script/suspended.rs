@@ -139,7 +139,7 @@ impl Suspended {
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
         let began_at = node.now;
-        let clock = node.shared.clock.clone();
+        let clock = node.shared.node.clock.clone();
         let dialect = &node.shared.dialect;
         let name = (code.name().into(), code.is_function());
         let mut argv = Argv::copy_of(keys);

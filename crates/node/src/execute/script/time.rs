@@ -35,7 +35,7 @@ impl ScriptTime {
 impl Executor<'_> {
     /// Takes the time for `TIME` and for expiry in one reading, under the mutexes of the declared keys.
     pub(super) fn begin_script_time(&mut self) -> ScriptTime {
-        let clock_us = self.shared.clock.wall_us();
+        let clock_us = self.shared.node.clock.wall_us();
         self.wall = Wall(clock_us / 1_000);
         ScriptTime { clock_us, ..ScriptTime::default() }
     }
@@ -46,7 +46,7 @@ impl Executor<'_> {
             return time_us;
         }
         let clock_us =
-            if held.time.reached.is_empty() { held.time.clock_us } else { self.shared.clock.wall_us() };
+            if held.time.reached.is_empty() { held.time.clock_us } else { self.shared.node.clock.wall_us() };
         let time_us =
             held.all().iter().map(|(_, state)| state.next_script_time_us(clock_us)).fold(clock_us, u64::max);
         held.time.reached_before_read = held.time.reached.len();
@@ -58,7 +58,7 @@ impl Executor<'_> {
         if held.time.reached.is_empty() {
             return false;
         }
-        let clock = &self.shared.clock;
+        let clock = &self.shared.node.clock;
         let read_us = held.time.read_us;
         let mut is_too_early_for = |id: PartitionId, name: Option<&[u8]>| {
             let Some(at) = held.time.reached.iter().position(|reached| *reached == id) else { return false };

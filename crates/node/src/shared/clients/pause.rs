@@ -135,7 +135,7 @@ impl Shared {
     /// Whether a `CLIENT PAUSE` is in force, or may be.
     #[inline]
     pub(crate) fn is_paused(&self) -> bool {
-        self.shortcuts.has(Reason::Paused)
+        self.node.shortcuts.has(Reason::Paused)
     }
 
     /// Begins a `CLIENT PAUSE`, or extends the time or mode of the current one.
@@ -161,13 +161,13 @@ impl Shared {
     /// Holds commands back if `map`, which no worker routes by yet, is the first or has this node alive again.
     pub(in crate::shared) fn note_return(&self, before: &ClusterMap, map: &ClusterMap) {
         let incarnation =
-            |map: &ClusterMap| map.member(self.me()).filter(|it| it.is_alive()).map(|it| it.incarnation);
+            |map: &ClusterMap| map.member(self.node.me()).filter(|it| it.is_alive()).map(|it| it.incarnation);
         let has_returned = incarnation(map).is_some_and(|own| incarnation(before) != Some(own));
         if (has_returned || !before.is_bootstrapped())
             && map.feature_level() >= FeatureLevel::V0_2
-            && map.partners_of(self.me()).next().is_some()
+            && map.partners_of(self.node.me()).next().is_some()
         {
-            let returned = Return { at: self.clock.mono(), map_version: map.version.0 };
+            let returned = Return { at: self.node.clock.mono(), map_version: map.version.0 };
             self.change_pauses(|pauses| pauses.returned = Some(returned));
         }
     }
@@ -180,7 +180,7 @@ impl Shared {
         requested_at: Mono,
         suffice: bool,
     ) {
-        let now = self.clock.mono();
+        let now = self.node.clock.mono();
         self.change_pauses(|pauses| {
             reports.for_each(|report| pauses.take_report(report, requested_at, now));
             pauses.returned.take_if(|returned| suffice && returned.at <= requested_at);
@@ -198,9 +198,9 @@ impl Shared {
         pauses.is_reported &= pauses.of_cluster.is_some();
         // Every waiting command is tried again, and then notes its connection anew.
         pauses.clients.clear();
-        self.shortcuts.set(Reason::Paused, state(&pauses) != (None, None, None));
+        self.node.shortcuts.set(Reason::Paused, state(&pauses) != (None, None, None));
         drop(pauses);
-        self.changed();
+        self.node.changed();
     }
 }
 

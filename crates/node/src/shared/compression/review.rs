@@ -1,13 +1,12 @@
 //! Turns the compression of each store on and off by its rule and its fill, and gives hot values their memory.
 
-use super::{Schedule, Work, share};
-use crate::shared::Shared;
+use super::{Compression, Schedule, Work, share};
 use cluster::{ClusterMap, Role};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use stdx::stores::{Compression, Stores};
+use stdx::stores::{Compression as Mode, Stores};
 use stdx::{DatabaseSet, Mono, NodeId, PartitionId};
 use store::compression::CompressedTotals;
 use store::eviction::{Policy, Scope};
@@ -30,7 +29,7 @@ const HOT_SHARE_OF_CACHE: f64 = 1.0 / 16.0;
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Rules {
     /// `None` until a worker has read the directives.
-    mode: Option<Compression>,
+    mode: Option<Mode>,
     value_bytes_min: usize,
     limit: u64,
     evicts_any: bool,
@@ -60,18 +59,13 @@ impl Rules {
         std::mem::replace(self, new) != *self
     }
 
-    fn mode_of(&self, db: u8) -> Compression {
-        self.stores
-            .of_db(db)
-            .and_then(|store| store.rules.compression)
-            .or(self.mode)
-            .unwrap_or(Compression::No)
+    fn mode_of(&self, db: u8) -> Mode {
+        self.stores.of_db(db).and_then(|store| store.rules.compression).or(self.mode).unwrap_or(Mode::No)
     }
 
     /// Whether the partitions have to be looked at while nothing is compressed.
     fn may_begin(&self, is_tight: bool) -> bool {
-        let may_begin =
-            |mode, is_limited| mode == Compression::Always || mode == Compression::Auto && is_limited;
+        let may_begin = |mode, is_limited| mode == Mode::Always || mode == Mode::Auto && is_limited;
         self.mode.is_some_and(|mode| may_begin(mode, is_tight))
             || self
                 .stores
@@ -110,21 +104,21 @@ impl Fill {
     }
 }
 
-impl Shared {
+impl Compression {
     /// Changes nothing if a partition stays locked for longer than `wait`.
-    pub(super) fn review_compression(&self, schedule: &mut Schedule, now: Mono, wait: Duration) {
+    pub(super) fn review(&self, schedule: &mut Schedule, now: Mono, wait: Duration) {
         schedule.review_at = now + REVIEW_PERIOD;
-        let was_outdated = self.compression.is_outdated.swap(false, Relaxed);
-        let rules = self.compression.rules.lock().clone();
-        let used = self.memory_kept();
+        let was_outdated = self.is_outdated.swap(false, Relaxed);
+        let rules = self.rules.lock().clone();
+        let used = self.usage.kept_bytes();
         let of_limit = |bytes: u64| if rules.limit == 0 { 0.0 } else { bytes as f64 / rules.limit as f64 };
         if !schedule.is_attached && !rules.may_begin(of_limit(used) >= START_FILL) {
             schedule.is_tight = of_limit(used) >= START_FILL;
-            self.compression.may_gain.iter().for_each(|it| it.store(false, Relaxed));
+            self.may_gain.iter().for_each(|it| it.store(false, Relaxed));
             return self.publish_urgency(schedule, None);
         }
         let Some(held) = self.held_by_database(wait) else {
-            self.compression.is_outdated.fetch_or(was_outdated, Relaxed);
+            self.is_outdated.fetch_or(was_outdated, Relaxed);
             return;
         };
 
@@ -147,13 +141,12 @@ impl Shared {
 
     /// Returns whether the database compresses.
     fn review_store(&self, schedule: &mut Schedule, rules: &Rules, db: u8, held: Held, fill: Fill) -> bool {
-        let store = self.compression.compressor.of(db);
+        let store = self.compressor.of(db);
         let mode = rules.mode_of(db);
-        let is_on = mode == Compression::Always
-            || mode == Compression::Auto && fill.is_tight(store.is_on.load(Relaxed));
+        let is_on = mode == Mode::Always || mode == Mode::Auto && fill.is_tight(store.is_on.load(Relaxed));
         store.value_bytes_min.store(rules.value_bytes_min, Relaxed);
         store.is_on.store(is_on, Relaxed);
-        self.compression.may_gain[usize::from(db)].store(mode == Compression::Auto && !is_on, Relaxed);
+        self.may_gain[usize::from(db)].store(mode == Mode::Auto && !is_on, Relaxed);
         if (if is_on { held.keys } else { held.compressed.keys }) == 0 {
             if schedule.stores.remove(&db).is_some() {
                 store.drop_dictionaries();
@@ -173,17 +166,17 @@ impl Shared {
                 .and_then(|it| Policy::of_store(&it.rules))
                 .map_or(rules.evicts_any, evicts_any);
             if !evicts && fill.stored >= super::URGENT_FILL {
-                work.surveys.hurry(self.clock.mono());
+                work.surveys.hurry(self.node.clock.mono());
             }
             let hot_bytes = store.hot_bytes.load(Relaxed);
             store.hot_bytes_max.store(
-                hot_bytes_max(held.bytes, hot_bytes, fill.stored, evicts && !self.is_standby()),
+                hot_bytes_max(held.bytes, hot_bytes, fill.stored, evicts && !self.node.is_standby()),
                 Relaxed,
             );
         } else if fill.plain > PLAIN_FILL_MAX {
             work.partitions_left = 0;
         } else if work.partitions_left == 0 {
-            work.begin_pass(self.partition_locks().len());
+            work.begin_pass(self.node.partition_locks().len());
         }
         is_on
     }
@@ -196,7 +189,7 @@ impl Shared {
         let own_limit =
             store.rules.maxmemory as f64 * if store.home.is_some() { 1.0 } else { rules.held_share };
         let own = held.bytes as f64 / own_limit;
-        let stored = self.store_fill(db).unwrap_or(own);
+        let stored = self.store_limits.fill(db).unwrap_or(own);
         Fill {
             stored,
             plain: stored.max(own) * (1.0 + held.compressed.saved_bytes() as f64 / held.bytes.max(1) as f64),
@@ -205,7 +198,7 @@ impl Shared {
 
     fn held_by_database(&self, wait: Duration) -> Option<BTreeMap<u8, Held>> {
         let mut all: BTreeMap<u8, Held> = BTreeMap::new();
-        for handle in self.partition_locks().iter() {
+        for handle in self.node.partition_locks().iter() {
             let store = &mut handle.state.try_lock_for(wait)?.store;
             for db in store.used_databases() {
                 let held = all.entry(db).or_default();
@@ -219,10 +212,10 @@ impl Shared {
     }
 
     fn attach_compressor(&self, schedule: &mut Schedule, is_needed: bool) {
-        let locks = self.partition_locks();
+        let locks = self.node.partition_locks();
         let is_needed = is_needed && locks.len() > 0;
         if std::mem::replace(&mut schedule.is_attached, is_needed) != is_needed {
-            let compressor = is_needed.then_some(&self.compression.compressor);
+            let compressor = is_needed.then_some(&self.compressor);
             locks.iter().for_each(|handle| handle.state.lock().store.set_compressor(compressor));
         }
         schedule.hot_cursor = is_needed.then(|| schedule.hot_cursor.unwrap_or(PartitionId(0)));

@@ -1,9 +1,8 @@
 //! When a store is surveyed, and where the trainer gets its samples.
 
-use super::Schedule;
 use super::review::Held;
+use super::{Compression, Schedule};
 use crate::partition::PartitionLocks;
-use crate::shared::Shared;
 use parking_lot::MutexGuard;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -67,7 +66,7 @@ impl Surveys {
     }
 }
 
-impl Shared {
+impl Compression {
     pub(super) fn start_surveys(&self, mut schedule: MutexGuard<'_, Schedule>, now: Mono) {
         let mut due = Vec::new();
         for (db, work) in
@@ -79,8 +78,8 @@ impl Shared {
         drop(schedule);
         for db in due {
             let this = std::sync::Weak::clone(&self.this);
-            self.platform.run_in_background(Box::new(move || {
-                this.upgrade().iter().for_each(|shared| shared.survey(db, false));
+            self.node.platform.run_in_background(Box::new(move || {
+                this.upgrade().iter().for_each(|this| this.survey(db, false));
             }));
         }
     }
@@ -91,23 +90,21 @@ impl Shared {
     }
 
     fn survey(&self, db: u8, is_only_first: bool) {
-        let compression = &self.compression;
-        let mut trainers = compression.trainers.lock();
-        let turnover = match compression.schedule.lock().stores.get_mut(&db) {
+        let mut trainers = self.trainers.lock();
+        let turnover = match self.schedule.lock().stores.get_mut(&db) {
             Some(work) if work.is_on && (work.awaits_survey() || !is_only_first) => {
                 work.surveys.surveyed_keys = work.surveys.keys;
                 std::mem::take(&mut work.surveys.turnover)
             }
             _ => return,
         };
-        let (locks, began) = (self.partition_locks(), self.clock.mono());
+        let (locks, began) = (self.node.partition_locks(), self.node.clock.mono());
         let mut values = StoredValues::of(&locks, db);
-        let survey =
-            trainers.entry(db).or_default().survey(&compression.compressor, db, turnover, &mut values);
+        let survey = trainers.entry(db).or_default().survey(&self.compressor, db, turnover, &mut values);
 
-        let now = self.clock.mono();
+        let now = self.node.clock.mono();
         tracing::debug!(db, ?survey, time = ?now.since(began), "surveyed values for compression");
-        let mut schedule = compression.schedule.lock();
+        let mut schedule = self.schedule.lock();
         let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
         if survey.has_changed || work.awaits_survey() || survey.has_backlog && work.partitions_left == 0 {
             work.begin_pass(locks.len());

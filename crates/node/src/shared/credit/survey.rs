@@ -13,7 +13,7 @@ use store::eviction::{Policy, Rule, Scope};
 use super::SILENCE_MAX;
 use super::shares::Held;
 use crate::base::Limits;
-use crate::shared::Shared;
+use crate::shared::credit::Credits;
 use crate::shared::routing::Routing;
 use crate::wire::credit::Victims;
 
@@ -38,11 +38,11 @@ struct Evictable {
     inserts: u64,
 }
 
-impl Shared {
+impl Credits {
     /// What placement needs to know of this node; `None` without a limit.
-    pub fn memory_report(&self) -> Option<MemoryReport> {
-        let limits = Some(self.limits()).filter(|limits| limits.memory_bytes_max > 0)?;
-        let locks = self.partition_locks();
+    pub(crate) fn memory_report(&self) -> Option<MemoryReport> {
+        let limits = Some(self.node.limits()).filter(|limits| limits.memory_bytes_max > 0)?;
+        let locks = self.node.partition_locks();
         let size = |id: &PartitionId| {
             let state = locks.get(*id)?.state.lock();
             Some((
@@ -57,20 +57,20 @@ impl Shared {
         };
         // Until each node has told its overhead from what is in transit, the last to do so would look the emptiest.
         let is_unmeasured = self.compression.is_running()
-            && self.clock.mono().since(Mono(self.credits.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
-        let used = self.memory_kept() + if is_unmeasured { self.transit_bytes() } else { 0 };
+            && self.node.clock.mono().since(Mono(self.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
+        let used = self.usage.kept_bytes() + if is_unmeasured { self.usage.transit_bytes() } else { 0 };
         Some(MemoryReport {
-            requests: self.routing().held.iter().filter_map(requests).collect(),
+            requests: self.node.routing().held.iter().filter_map(requests).collect(),
             limit: limits.memory_bytes_max,
-            overhead: used.saturating_sub(self.memory.data.bytes.load(Relaxed)),
-            partitions: self.routing().held.iter().filter_map(size).collect(),
+            overhead: used.saturating_sub(self.usage.data.bytes.load(Relaxed)),
+            partitions: self.node.routing().held.iter().filter_map(size).collect(),
         })
     }
 
     /// Renews the figures that credits rest on. Runs twenty times a second.
     pub(crate) fn survey_victims(&self, routing: &Routing, limits: &Limits, now: Mono) {
         let limit = limits.memory_bytes_max;
-        self.credits.of_replicas.write().retain(|_, account| {
+        self.of_replicas.write().retain(|_, account| {
             if limit == 0 {
                 account.credit.grant(u64::MAX, u64::MAX);
             }
@@ -79,40 +79,40 @@ impl Shared {
         if limit > 0 && routing.has_partners() {
             self.measure_holdings(routing, limits.eviction, now);
         }
-        self.review_credits();
-        self.credits.descend(self.memory_kept(), limit);
+        self.review();
+        self.descend(self.usage.kept_bytes(), limit);
 
-        let holdings = &mut *self.credits.holdings.lock();
+        let holdings = &mut *self.holdings.lock();
         holdings.of_primaries.retain(|_, (_, asked_at)| now.since(*asked_at) < SILENCE_MAX);
-        self.credits.set_leeways(holdings, routing.me, limit);
+        self.set_leeways(holdings, routing.me, limit);
         if holdings.of_primaries.is_empty() {
-            self.credits.renew_above.store(0, Relaxed);
+            self.renew_above.store(0, Relaxed);
         } else {
-            self.credits.expect_growth(self.memory_kept(), limit);
+            self.expect_growth(self.usage.kept_bytes(), limit);
         }
     }
 
     /// `None`, and the last figures stand, if a partition is locked.
     fn measure_holdings(&self, routing: &Routing, policy: Policy, now: Mono) -> Option<()> {
-        let locks = self.partition_locks();
+        let locks = self.node.partition_locks();
         let stale = routing
             .awaited()
             .iter()
             .map(|id| Some(locks.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes()));
         let stale_bytes = stale.sum::<Option<u64>>()?;
-        let held = routing.held.iter().filter(|_| self.eviction.evicts());
+        let held = routing.held.iter().filter(|_| self.usage.data.evicts.load(Relaxed));
         let mut own: Vec<Evictable> = held.map(|id| self.evictable_in(*id, policy)).collect::<Option<_>>()?;
-        self.credits.evictable_bytes.store(own.iter().map(|it| it.bytes).sum(), Relaxed);
+        self.evictable_bytes.store(own.iter().map(|it| it.bytes).sum(), Relaxed);
         let by_primary = by_primary(routing, &own);
         let unevictable_bytes =
-            self.memory_kept().saturating_sub(by_primary.values().map(|it| it.bytes).sum());
+            self.usage.kept_bytes().saturating_sub(by_primary.values().map(|it| it.bytes).sum());
         own.retain(|it| routing.primary(it.id) == Some(routing.me));
         let mut random = Random::seeded(now.0);
         let of_all = Victims { idle_ms: self.idle_ms(&own, policy, &mut random)?, ..sum(&own) };
         let surveys = {
-            let holdings = &mut *self.credits.holdings.lock();
+            let holdings = &mut *self.holdings.lock();
             (holdings.own, holdings.stale_bytes) = (of_all, stale_bytes);
-            let is_full = self.memory_kept() > self.memory.limit() - self.memory.limit() / SPARE_SHARE;
+            let is_full = self.usage.kept_bytes() > self.usage.limit() - self.usage.limit() / SPARE_SHARE;
             holdings.shares.update(routing.version(), &by_primary, is_full);
             holdings.unevictable_bytes = unevictable_bytes;
             holdings.evicts_oldest = matches!(policy, Policy::NoEviction | Policy::Evict(_, Rule::Lru));
@@ -120,7 +120,7 @@ impl Shared {
             holdings.surveys
         };
 
-        let replicas: Vec<NodeId> = self.credits.of_replicas.read().keys().copied().collect();
+        let replicas: Vec<NodeId> = self.of_replicas.read().keys().copied().collect();
         let turns = replicas.len().div_ceil(SAMPLED_REPLICAS_MAX);
         for (number, replica) in replicas.into_iter().enumerate() {
             let theirs: Vec<Evictable> = own
@@ -136,7 +136,7 @@ impl Shared {
             let victims = Some(sum(&theirs))
                 .filter(|it| it.bytes > of_all.bytes / NEGLIGIBLE_SHARE)
                 .unwrap_or_default();
-            if let Some(account) = self.credits.of_replicas.write().get_mut(&replica) {
+            if let Some(account) = self.of_replicas.write().get_mut(&replica) {
                 account.victims = Victims { idle_ms: idle_ms.unwrap_or(account.victims.idle_ms), ..victims };
                 account.used_then = account.credit.used();
                 account.credit.can_evict.store(victims.bytes > 0, Relaxed);
@@ -146,7 +146,7 @@ impl Shared {
     }
 
     fn evictable_in(&self, id: PartitionId, policy: Policy) -> Option<Evictable> {
-        let locks = self.partition_locks();
+        let locks = self.node.partition_locks();
         let state = locks.get(id)?.state.try_lock_for(LOCK_TIMEOUT)?;
         let keys = state.store.lens().map(|(db, all, expiring)| match state.policy_of(db, policy) {
             Policy::NoEviction => 0,
@@ -161,7 +161,7 @@ impl Shared {
 
     /// The same measure under every policy, since their own ranks cannot be compared between nodes or stores.
     fn idle_ms(&self, partitions: &[Evictable], policy: Policy, random: &mut Random) -> Option<u64> {
-        let (locks, wall) = (self.partition_locks(), self.clock.wall());
+        let (locks, wall) = (self.node.partition_locks(), self.node.clock.wall());
         let stride = (partitions.iter().map(|it| it.keys).sum::<u64>() / SAMPLES).max(1);
         let mut passed = random.below(stride);
         let mut idle = Vec::new();

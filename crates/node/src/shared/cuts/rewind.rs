@@ -1,6 +1,7 @@
 //! Takes the partitions back to the cut that the cluster has agreed on after an outage.
 
 use crate::shared::Shared;
+use crate::shared::cuts::Cuts;
 use cluster::ClusterMap;
 use cluster::map::{LogEnd, VoidCuts};
 use effect::Seal;
@@ -20,66 +21,66 @@ pub struct Recovery {
     pub reload: Reload,
 }
 
-impl Shared {
+impl Cuts {
     /// Before the first map: notes how the log ends.
-    pub fn recovered(&self, recovery: Recovery) {
-        *self.cuts.recovery.lock() = Some(recovery);
+    pub(crate) fn recovered(&self, recovery: Recovery) {
+        *self.recovery.lock() = Some(recovery);
     }
 
     /// Whether the cluster may still go back, which a new snapshot would prevent.
-    pub fn may_rewind(&self) -> bool {
-        self.cuts
-            .recovery
+    pub(crate) fn may_rewind(&self) -> bool {
+        self.recovery
             .try_lock()
             .is_none_or(|it| it.as_ref().is_some_and(|it| it.seal.cut > 0 && !it.seal.is_last))
     }
 
     /// For the leader, before this node registers.
-    pub fn log_end(&self) -> Option<LogEnd> {
-        let Seal { cut, settled, is_last, boot } = self.cuts.recovery.try_lock()?.as_ref()?.seal;
-        let newest = self.partition_locks().iter().map(|it| it.state.lock().store.cut()).fold(cut, u64::max);
+    pub(crate) fn log_end(&self) -> Option<LogEnd> {
+        let Seal { cut, settled, is_last, boot } = self.recovery.try_lock()?.as_ref()?.seal;
+        let newest =
+            self.node.partition_locks().iter().map(|it| it.state.lock().store.cut()).fold(cut, u64::max);
         (cut > 0).then_some(LogEnd {
             sealed: cut,
             settled,
             newest,
             is_whole: is_last,
-            last_transaction: self.cuts.last_transaction.load(std::sync::atomic::Ordering::Relaxed),
-            has_kept_power: boot != 0 && boot == self.platform.boot_id(),
+            last_transaction: self.last_transaction.load(std::sync::atomic::Ordering::Relaxed),
+            has_kept_power: boot != 0 && boot == self.node.platform.boot_id(),
         })
     }
 
     /// Whether a restored copy has void writes that it cannot shed.
-    pub fn begins_in_void_cut(&self, partition: PartitionId, map: &ClusterMap) -> bool {
-        let base = || self.cuts.recovery.try_lock()?.as_ref()?.bases.get(&partition).copied();
+    pub(crate) fn begins_in_void_cut(&self, partition: PartitionId, map: &ClusterMap) -> bool {
+        let base = || self.recovery.try_lock()?.as_ref()?.bases.get(&partition).copied();
         base().and_then(|cut| map.void_around(cut)).is_some()
     }
 
-    /// Before the roles of a new map.
-    pub(in crate::shared) fn rewind(&self, before: &ClusterMap, map: &ClusterMap) {
+    /// Before the roles of a new map. The log is loaded into `shared` as at a start.
+    pub(crate) fn rewind(&self, shared: &Shared, before: &ClusterMap, map: &ClusterMap) {
         // Held to the end, so that no save begins.
-        let mut guard = self.cuts.recovery.lock();
+        let mut guard = self.recovery.lock();
         let recovery = guard.take();
         if let Some(Recovery { seal, .. }) = recovery {
-            let mut progress = self.cuts.progress.lock();
+            let mut progress = self.progress.lock();
             (progress.seal, progress.settled) = (seal, seal.settled);
-            self.observe_cut(seal.cut);
+            self.observe(seal.cut);
         }
         let Some(last) = map.void_cuts().last().filter(|_| map.void_cuts() != before.void_cuts()) else {
             return;
         };
-        self.observe_cut(last.through + 1);
+        self.observe(last.through + 1);
         let mut beyond = self.partitions_in_void_cuts(map);
         if let Some(recovery) = recovery.filter(|_| !planted("keep-what-is-beyond-the-cut")) {
             beyond.retain(|id, void| recovery.bases.get(id).is_none_or(|base| *base <= void.after));
-            self.reload(recovery.reload, &beyond);
+            self.reload(shared, recovery.reload, &beyond);
         }
         for id in self.partitions_in_void_cuts(map).into_keys() {
             // Copies with the same last record may differ now, so they are compared.
-            self.restored_partially(id);
+            shared.restored_partially(id);
         }
     }
 
-    fn reload(&self, reload: Reload, partitions: &BTreeMap<PartitionId, VoidCuts>) {
+    fn reload(&self, shared: &Shared, reload: Reload, partitions: &BTreeMap<PartitionId, VoidCuts>) {
         if partitions.is_empty() {
             return;
         }
@@ -87,9 +88,9 @@ impl Shared {
             partitions = partitions.len(),
             "going back to the last moment that all nodes have on disk"
         );
-        self.set_loading(true);
-        let reloaded = reload(self, partitions);
-        self.set_loading(false);
+        shared.set_loading(true);
+        let reloaded = reload(shared, partitions);
+        shared.set_loading(false);
         if let Err(error) = reloaded {
             // To go on would replicate partitions that are half loaded. The next start tries again.
             tracing::error!(error, "the log cannot be read again, so this node ends");
@@ -103,7 +104,8 @@ impl Shared {
     }
 
     fn partitions_in_void_cuts(&self, map: &ClusterMap) -> BTreeMap<PartitionId, VoidCuts> {
-        self.partition_locks()
+        self.node
+            .partition_locks()
             .iter()
             .filter_map(|it| Some((it.id, map.void_around(it.state.lock().store.cut())?)))
             .collect()

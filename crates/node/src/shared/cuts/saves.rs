@@ -1,13 +1,11 @@
 //! Nodes without a log save together, so that their snapshots end with the same cut.
 //!
 //! The map says which save is in progress and whom it waits for. Below feature level 9 it cannot, so there
-//! the nodes that keep snapshots [offer](Shared::offer_saves) to take part, and join a save that they hear of.
+//! the nodes that keep snapshots [offer](Cuts::offer_saves) to take part, and join a save that they hear of.
 
 use super::Progress;
-use crate::shared::Shared;
+use crate::shared::cuts::Cuts;
 use crate::wire::cuts::Report;
-use cluster::MapCommand;
-use cluster::map::SaveCommand;
 
 /// That cut comes so many after the last node has read its partitions. All must know it before it begins.
 const NOTICE_CUTS: u64 = 12;
@@ -22,42 +20,36 @@ impl Progress {
     }
 }
 
-impl Shared {
+impl Cuts {
     /// Says whether this node takes part in the saves of others. Returns whether they wait for it now.
-    pub fn offer_saves(&self, takes_part: bool) -> bool {
-        let mut progress = self.cuts.progress.lock();
+    pub(crate) fn offer_saves(&self, takes_part: bool) -> bool {
+        let mut progress = self.progress.lock();
         progress.own.save = takes_part.then(|| progress.own.save.unwrap_or(0));
         takes_part && progress.save_of_others().is_some()
     }
 
     /// The number of the save to begin or join, by the offers; `None` if no other node would take part.
-    pub fn offered_save(&self) -> Option<u64> {
-        let progress = self.cuts.progress.lock();
+    pub(crate) fn offered_save(&self) -> Option<u64> {
+        let progress = self.progress.lock();
         let theirs = progress.peers.values().filter_map(|it| it.save).max()?;
         Some(progress.save_of_others().unwrap_or(theirs.max(progress.own.save.unwrap_or(0)) + 1))
     }
 
-    /// Proposes a step of a save. The map shows whether it was taken.
-    pub fn propose_save(&self, command: SaveCommand) {
-        let answer = |outcome| tracing::debug!(?outcome, "a step of a save was proposed");
-        self.platform.propose(MapCommand::Save(command), Box::new(answer));
-    }
-
     /// Before this node reads its partitions for the save `number`.
-    pub fn begin_common_save(&self, number: u64) {
-        let mut progress = self.cuts.progress.lock();
+    pub(crate) fn begin_common_save(&self, number: u64) {
+        let mut progress = self.progress.lock();
         progress.own.save = Some(number);
-        (progress.own.copied, progress.own.is_saving, progress.own.wanted) = (0, true, self.present_cut());
+        (progress.own.copied, progress.own.is_saving, progress.own.wanted) = (0, true, self.present());
         self.choose_marks(&progress);
     }
 
     /// Once this node has read its partitions: the common cut, if their tails have all records up to it.
-    pub fn reached_common_cut(&self) -> Option<u64> {
-        let map = self.map();
+    pub(crate) fn reached_common_cut(&self) -> Option<u64> {
+        let map = self.node.map();
         let saves = map.saves();
-        let mut progress = self.cuts.progress.lock();
+        let mut progress = self.progress.lock();
         if progress.own.copied == 0 {
-            progress.own.copied = self.present_cut();
+            progress.own.copied = self.present();
         }
         let own = progress.own;
         if own.wanted > own.copied {
@@ -74,7 +66,7 @@ impl Shared {
             let cut = last_read + (NOTICE_CUTS << saves.failures().min(NOTICE_DOUBLINGS_MAX));
             progress.own.wanted = cut;
             drop(progress);
-            for handle in self.partition_locks().iter() {
+            for handle in self.node.partition_locks().iter() {
                 let mut state = handle.state.lock();
                 let is_late = state.store.cut() > cut;
                 state.copying.iter_mut().for_each(|it| (it.last_cut, it.is_outrun) = (Some(cut), is_late));
@@ -84,8 +76,8 @@ impl Shared {
     }
 
     /// The save has its data, or has failed.
-    pub fn end_common_save(&self) {
-        let mut progress = self.cuts.progress.lock();
+    pub(crate) fn end_common_save(&self) {
+        let mut progress = self.progress.lock();
         (progress.own.is_saving, progress.own.copied) = (false, progress.own.copied.max(1));
         self.choose_marks(&progress);
     }

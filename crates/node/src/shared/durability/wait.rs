@@ -48,7 +48,7 @@ impl Shared {
     /// Whether the replies to writes on other nodes prove less than the command reports.
     pub(crate) fn depends_on_other_nodes(&self, wanted: Wanted) -> bool {
         let is_logged_later = matches!(wanted, Wanted::Logs { .. }) && self.durability.syncs_later();
-        (is_logged_later || !self.config.wait_for_in_sync) && self.has_partners()
+        (is_logged_later || !self.node.config.wait_for_in_sync) && self.has_partners()
     }
 
     /// The answer to [`crate::wire::query::Query::Confirmed`].
@@ -63,7 +63,7 @@ impl Shared {
 
     /// What is certain for writes on any node, for a caller that can ask none. It locks no partition.
     pub(crate) fn confirmed_for_certain(&self, wanted: Wanted) -> Confirmed {
-        let replicas = || if self.config.wait_for_in_sync { self.fewest_replicas() } else { 0 };
+        let replicas = || if self.node.config.wait_for_in_sync { self.fewest_replicas() } else { 0 };
         let here = self.durability.confirmed_here(wanted, replicas);
         Confirmed {
             is_on_disk: here.is_on_disk && !(self.durability.syncs_later() && self.has_partners()),
@@ -72,6 +72,6 @@ impl Shared {
     }
 
     fn has_partners(&self) -> bool {
-        self.map().partners_of(self.me()).next().is_some()
+        self.node.map().partners_of(self.node.me()).next().is_some()
     }
 }

@@ -1,25 +1,25 @@
 //! Which values move in parts, and how much memory they may take on their way.
 
 use super::LARGE_BYTES;
-use crate::shared::Shared;
+use super::Usage;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A value of more than so many parts moves in parts.
 const WHOLE_PARTS_MAX: u64 = 4;
 
-impl Shared {
+impl Usage {
     /// Makes smaller values move in parts, for simulations.
-    pub fn set_part_bytes(&self, bytes: usize) {
-        self.memory.part_bytes.store(bytes, Relaxed);
+    pub(crate) fn set_part_bytes(&self, bytes: usize) {
+        self.part_bytes.store(bytes, Relaxed);
     }
 
     pub(crate) fn part_bytes(&self) -> usize {
-        self.memory.part_bytes.load(Relaxed)
+        self.part_bytes.load(Relaxed)
     }
 
     /// The most memory of values that a command copies in one step.
     pub(crate) fn whole_bytes_max(&self) -> u64 {
-        if self.memory.data.knows_parts.load(Relaxed) {
+        if self.data.knows_parts.load(Relaxed) {
             self.part_bytes() as u64 * WHOLE_PARTS_MAX
         } else {
             u64::MAX
@@ -27,16 +27,16 @@ impl Shared {
     }
 
     pub(crate) fn excess_bytes_max(&self) -> u64 {
-        self.memory.data.excess_bytes_max()
+        self.data.excess_bytes_max()
     }
 
     /// Staged bytes that do not count as data.
     pub(crate) fn uncounted_bytes(&self) -> u64 {
-        self.memory.data.uncounted_bytes.load(Relaxed)
+        self.data.uncounted_bytes.load(Relaxed)
     }
 
     pub(crate) fn workspace_bytes(&self) -> u64 {
-        self.memory.data.workspace_bytes.load(Relaxed)
+        self.data.workspace_bytes.load(Relaxed)
     }
 
     /// Whether a script or MULTI may keep so much until its end, where it needs so many copies of it.
@@ -49,11 +49,11 @@ impl Shared {
 
     /// What a command may allocate now, until the node is `excess` bytes above its limit.
     pub(crate) fn room_up_to(&self, excess: u64) -> u64 {
-        match self.memory.limit() {
+        match self.limit() {
             0 => u64::MAX,
             limit => limit
                 .saturating_add(excess)
-                .saturating_sub(self.memory_kept() + self.uncounted_bytes() + self.workspace_bytes()),
+                .saturating_sub(self.kept_bytes() + self.uncounted_bytes() + self.workspace_bytes()),
         }
     }
 }

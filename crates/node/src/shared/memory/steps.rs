@@ -1,37 +1,39 @@
 //! How exactly partitions report their size. Several workers would contend for an exact sum, so they report
 //! in steps; but no write is refused on an inexact one.
 
-use crate::shared::Shared;
+use super::Usage;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// All partitions together leave at most this share of the smallest limit unreported.
 const UNREPORTED_SHARE: u64 = 1_024;
 const STEP_BYTES_MAX: u64 = 16 * 1024;
 
-impl Shared {
-    pub(super) fn choose_counting_step(&self) {
-        if self.config.workers == 1 {
+impl Usage {
+    /// `is_tight` says whether a store is near its limit.
+    pub(crate) fn choose_counting_step(&self, is_tight: impl Fn(u8) -> bool) {
+        if self.node.config.workers == 1 {
             return;
         }
-        let stores = self.stores();
+        let stores = Arc::clone(self.node.map().stores());
         // What is unreported looks like memory in transit, whose budget is a share of `maxmemory` by default.
-        let transit = self.memory.transit_limit.load(Relaxed).saturating_mul(super::BUDGET_SHARE);
+        let transit = self.transit_limit.load(Relaxed).saturating_mul(super::BUDGET_SHARE);
         let limits = stores.iter().map(|store| store.rules.maxmemory);
-        let limits = limits.chain([self.memory.limit(), transit]);
+        let limits = limits.chain([self.limit(), transit]);
         let least = limits.filter(|limit| *limit > 0).min().unwrap_or(u64::MAX);
-        let step = match stores.iter().any(|store| self.is_store_tight(store.db)) {
+        let step = match stores.iter().any(|store| is_tight(store.db)) {
             true => 0,
-            false => least / UNREPORTED_SHARE / u64::from(self.partition_locks().len().max(1)),
+            false => least / UNREPORTED_SHARE / u64::from(self.node.partition_locks().len().max(1)),
         };
-        self.memory.data.step_bytes.store(step.min(STEP_BYTES_MAX), Relaxed);
+        self.data.step_bytes.store(step.min(STEP_BYTES_MAX), Relaxed);
     }
 
     /// Counts every byte until the next survey.
     pub(crate) fn count_exactly(&self) {
-        let step_bytes = &self.memory.data.step_bytes;
+        let step_bytes = &self.data.step_bytes;
         if step_bytes.load(Relaxed) > 0 && step_bytes.swap(0, Relaxed) > 0 {
             // One that is locked for long reports with its next change.
-            let partition_locks = self.partition_locks();
+            let partition_locks = self.node.partition_locks();
             partition_locks
                 .iter()
                 .filter_map(|handle| handle.state.try_lock())

@@ -7,7 +7,8 @@
 //! which are evicted for the index leave it at once.
 
 use crate::partition::{PartitionLocks, State};
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
+use crate::shared::memory::Usage;
 use commands::search::{has_type_of, with_document};
 use parking_lot::Mutex;
 use search::{Extracted, Index, Schema};
@@ -29,10 +30,12 @@ const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
 /// Scans wait while the node is above `maxmemory` by this share, which lets a full node build again what it had.
 const SCAN_EXCESS_SHARE: u64 = 16;
-/// Above this one, changed keys are left to a scan too.
+/// While it is above by this share, changed keys are left to a scan too.
 const ROUND_EXCESS_SHARE: u64 = 8;
 
 pub(crate) struct LiveIndex {
+    node: Arc<LocalNode>,
+    usage: Arc<Usage>,
     pub(crate) schema: Arc<Schema>,
     pub(crate) keys: Arc<IndexedKeys>,
     /// Locked before any partition.
@@ -113,7 +116,11 @@ pub(crate) enum NotYet {
 }
 
 impl LiveIndex {
-    pub(super) fn new(definition: &IndexDefinition) -> Result<LiveIndex, String> {
+    pub(super) fn new(
+        node: &Arc<LocalNode>,
+        usage: &Arc<Usage>,
+        definition: &IndexDefinition,
+    ) -> Result<LiveIndex, String> {
         let schema =
             Arc::new(Schema::parse(&definition.arguments.iter().map(String::as_bytes).collect::<Vec<_>>())?);
         let keys =
@@ -126,7 +133,13 @@ impl LiveIndex {
             is_step_owed: false,
             round_at: Mono(0),
         };
-        Ok(LiveIndex { schema, keys: Arc::new(keys), state: Mutex::new(state) })
+        Ok(LiveIndex {
+            node: Arc::clone(node),
+            usage: Arc::clone(usage),
+            schema,
+            keys: Arc::new(keys),
+            state: Mutex::new(state),
+        })
     }
 
     /// For a query that must see all that the partitions have now.
@@ -140,10 +153,10 @@ impl LiveIndex {
     }
 
     /// The index once it is as the ticket asks; until then each call does a step.
-    pub(crate) fn try_share(&self, shared: &Shared, ticket: Ticket) -> Result<Arc<Index>, NotYet> {
+    pub(crate) fn try_share(&self, ticket: Ticket) -> Result<Arc<Index>, NotYet> {
         let state = &mut *self.state.lock();
         if state.is_step_owed || !state.meets(ticket) {
-            self.step(state, shared, ticket)?;
+            self.step(state, ticket)?;
         }
         if state.meets(ticket) { Ok(Arc::clone(&state.index)) } else { Err(NotYet::Behind) }
     }
@@ -162,12 +175,12 @@ impl LiveIndex {
     }
 
     /// Whether it cannot be completed until memory is freed.
-    pub(crate) fn lacks_room(&self, shared: &Shared) -> bool {
-        !has_room(shared, SCAN_EXCESS_SHARE) && !self.state.lock().scans.partitions.is_empty()
+    pub(crate) fn lacks_room(&self) -> bool {
+        !self.has_room(SCAN_EXCESS_SHARE) && !self.state.lock().scans.partitions.is_empty()
     }
 
     /// Returns `now` if it has done a step, and a later time if it has to wait.
-    pub(super) fn work_in_background(&self, shared: &Shared, now: Mono) -> Option<Mono> {
+    pub(super) fn work_in_background(&self, now: Mono) -> Option<Mono> {
         let Some(mut state) = self.state.try_lock() else { return Some(now + BUSY_PAUSE) };
         let begins = now >= state.round_at && self.has_changes();
         let ticket =
@@ -178,7 +191,12 @@ impl LiveIndex {
             state.round_at = now + ROUND_PAUSE;
         }
         state.is_step_owed = true;
-        Some(if self.step(&mut state, shared, ticket).is_ok() { now } else { now + BUSY_PAUSE })
+        Some(if self.step(&mut state, ticket).is_ok() { now } else { now + BUSY_PAUSE })
+    }
+
+    fn has_room(&self, excess_share: u64) -> bool {
+        let limit = self.usage.limit();
+        limit == 0 || self.usage.kept_bytes().saturating_sub(limit) <= limit / excess_share
     }
 
     fn has_changes(&self) -> bool {
@@ -186,16 +204,16 @@ impl LiveIndex {
     }
 
     /// Works towards a ticket, or else on the graphs.
-    fn step(&self, state: &mut Indexing, shared: &Shared, ticket: Ticket) -> Result<(), NotYet> {
+    fn step(&self, state: &mut Indexing, ticket: Ticket) -> Result<(), NotYet> {
         let index = Arc::get_mut(&mut state.index).ok_or(NotYet::InUse)?;
-        let locks = &shared.partition_locks();
+        let locks = &self.node.partition_locks();
         let mut step = Step {
             live: self,
             index,
             scans: &mut state.scans,
-            has_room: has_room(shared, ROUND_EXCESS_SHARE),
+            has_room: self.has_room(ROUND_EXCESS_SHARE),
             locks,
-            wall: shared.clock.wall().max(ticket.wall),
+            wall: self.node.clock.wall().max(ticket.wall),
             cost: 0,
         };
         while step.cost < STEP_COST && state.round.ended < ticket.round {
@@ -208,7 +226,7 @@ impl LiveIndex {
         }
         // Rounds without end must not stop the scans.
         let (may_scan, cost_max) =
-            (step.has_room && has_room(shared, SCAN_EXCESS_SHARE), STEP_COST.max(step.cost + STEP_COST / 4));
+            (step.has_room && self.has_room(SCAN_EXCESS_SHARE), STEP_COST.max(step.cost + STEP_COST / 4));
         while may_scan && step.cost < cost_max && step.scan() {}
         let unfinished = state.round.task.as_ref().map(|task| task.partition);
         step.index
@@ -221,11 +239,6 @@ impl LiveIndex {
         }
         if step.cost == 0 && !step.scans.have_ended_for(ticket.round) { Err(NotYet::NoRoom) } else { Ok(()) }
     }
-}
-
-fn has_room(shared: &Shared, excess_share: u64) -> bool {
-    let limit = shared.memory.limit();
-    limit == 0 || shared.memory_kept().saturating_sub(limit) <= limit / excess_share
 }
 
 impl Indexing {

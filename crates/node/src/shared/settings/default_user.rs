@@ -33,7 +33,7 @@ pub(super) struct PasswordChange {
 impl PasswordChange {
     pub(super) fn start(shared: &Shared, password: String, settings: ClusterSettings, ended: Ended) {
         let shared = shared.this.upgrade().expect("the caller borrows it from its Arc");
-        let settings = password::hashed(settings, shared.map().feature_level());
+        let settings = password::hashed(settings, shared.node.map().feature_level());
         PasswordChange { shared, password, settings, conflicts: 0, ended }
             .propose_settings(Self::propose_user);
     }
@@ -48,7 +48,7 @@ impl PasswordChange {
         let expected = self.shared.users.version();
         // Of two concurrent passwords, the user must get the one that the directive keeps.
         let set_at = |settings: &ClusterSettings| settings.0.get(PASSWORD).map(|setting| setting.set_at);
-        if set_at(self.shared.map().settings()) > set_at(&self.settings) {
+        if set_at(self.shared.node.map().settings()) > set_at(&self.settings) {
             return self.succeed();
         }
         let mut users = (*self.shared.users()).clone();
@@ -69,7 +69,7 @@ impl PasswordChange {
             ProposalOutcome::Stale => self.fail("other clients keep changing the users"),
             ProposalOutcome::Failed(reason) => self.fail(&reason),
         };
-        shared.platform.propose(command, Box::new(answer));
+        shared.node.platform.propose(command, Box::new(answer));
     }
 
     fn succeed(self) {

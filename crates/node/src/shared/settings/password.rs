@@ -28,7 +28,8 @@ impl Shared {
     /// The digest of the cluster's password, if this node lacks the text.
     pub fn unknown_password(&self) -> Option<String> {
         let digest = self.settings.lock().0.get(PASSWORD)?.digest.clone()?;
-        (self.platform.is_cluster_wide(PASSWORD) && self.password_with(&digest).is_none()).then_some(digest)
+        (self.node.platform.is_cluster_wide(PASSWORD) && self.password_with(&digest).is_none())
+            .then_some(digest)
     }
 
     /// This node's password, if it has this digest.
@@ -41,7 +42,7 @@ impl Shared {
         // Held to the end, so that a later change is not overwritten.
         let known = self.settings.lock();
         if known.0.get(PASSWORD).is_some_and(|setting| setting.digest == Some(digest_of(password))) {
-            self.platform.config_adopt(&[(PASSWORD, Some(password))]);
+            self.node.platform.config_adopt(&[(PASSWORD, Some(password))]);
         }
     }
 
@@ -58,7 +59,7 @@ impl Shared {
             return;
         }
         match password {
-            None => self.users.restore_default(&self.platform.first_users()),
+            None => self.users.restore_default(&self.node.platform.first_users()),
             // A node that is open to other machines refuses an empty password.
             Some(password) if self.own_password().as_deref() == Some(password) => {
                 self.expect_password();
@@ -70,12 +71,17 @@ impl Shared {
 
     /// Makes clients authenticate that connected before this node knew its cluster.
     fn expect_password(&self) {
-        if self.topology.routing_version() == 0 {
+        if self.node.topology.routing_version() == 0 {
             self.users.expect_first_change();
         }
     }
 
     fn own_password(&self) -> Option<String> {
-        self.platform.config().into_iter().find(|(name, _)| name == PASSWORD).map(|(_, password)| password)
+        self.node
+            .platform
+            .config()
+            .into_iter()
+            .find(|(name, _)| name == PASSWORD)
+            .map(|(_, password)| password)
     }
 }

@@ -1,6 +1,6 @@
 //! One node's part of a store's `MAXMEMORY`: how far it may grow, and how much it has to evict.
 
-use crate::partition::data_meter::Usage;
+use crate::partition::data_meter::PoolUsage;
 
 /// Between rounds, all primaries together may exceed the limit by this share of it.
 const SLACK_SHARE: u64 = 50;
@@ -33,12 +33,12 @@ pub(super) struct Quota {
     /// Nodes that may be primary of its keys; at least 1.
     pub(super) primaries: u64,
     /// What the other nodes use, and how much of that they can evict above their reserves.
-    pub(super) others: Usage,
+    pub(super) others: PoolUsage,
     pub(super) others_spare: u64,
     /// All other nodes count on at least this many bytes here.
     pub(super) acknowledged: u64,
     /// The lowest usage that was reported since the last round began.
-    pub(super) told: Usage,
+    pub(super) told: PoolUsage,
     /// Bytes down to which this node is evicting for its part of an excess.
     pub(super) target: Option<u64>,
     /// Bytes that it may still evict for its own writes before the next round.
@@ -65,11 +65,11 @@ impl Quota {
         bytes.saturating_sub((self.limit / MARGIN_SHARE / self.primaries).min(MARGIN_BYTES_MAX))
     }
 
-    pub(super) fn spare(&self, usage: Usage) -> u64 {
+    pub(super) fn spare(&self, usage: PoolUsage) -> u64 {
         usage.evictable.saturating_sub(self.limit / self.primaries / RESERVE_SHARE)
     }
 
-    pub(super) fn is_full(&self, own: Usage) -> bool {
+    pub(super) fn is_full(&self, own: PoolUsage) -> bool {
         own.evictable == 0 && self.others.evictable == 0 && own.used >= self.room()
     }
 
@@ -83,7 +83,7 @@ impl Quota {
     }
 
     /// `may_wait`: the other nodes answer.
-    pub(super) fn verdict(&mut self, own: Usage, may_wait: bool) -> Verdict {
+    pub(super) fn verdict(&mut self, own: PoolUsage, may_wait: bool) -> Verdict {
         self.target = self.target.filter(|target| own.used > *target && own.evictable > 0);
         let cap = self.cap();
         if let Some(target) = self.target {
@@ -106,14 +106,14 @@ impl Quota {
     }
 
     /// The usage once the target is reached. The others must not evict for the difference again.
-    pub(super) fn settled(&self, own: Usage) -> Usage {
+    pub(super) fn settled(&self, own: PoolUsage) -> PoolUsage {
         let owed = self.target.map_or(0, |target| own.used.saturating_sub(target)).min(own.evictable);
         // Until it is done, the store must not look as if nothing could be evicted.
-        Usage { used: own.used - owed.min(own.used), evictable: (own.evictable - owed).max(owed.min(1)) }
+        PoolUsage { used: own.used - owed.min(own.used), evictable: (own.evictable - owed).max(owed.min(1)) }
     }
 
     /// The usage to report. A node that hears of less than before may take the difference.
-    pub(super) fn report(&mut self, own: Usage) -> Usage {
+    pub(super) fn report(&mut self, own: PoolUsage) -> PoolUsage {
         let usage = self.settled(own);
         self.acknowledged = self.acknowledged.min(usage.used);
         self.told.used = self.told.used.min(usage.used);
@@ -121,7 +121,7 @@ impl Quota {
     }
 
     /// This node's part of what the cluster has above the limit, in proportion to what each can spare.
-    fn share_of_excess(&self, own: Usage) -> u64 {
+    fn share_of_excess(&self, own: PoolUsage) -> u64 {
         let excess = (own.used + self.others.used).saturating_sub(self.limit);
         let (mine, theirs) = match self.spare(own) + self.others_spare >= excess {
             true => (self.spare(own), self.others_spare),
@@ -132,7 +132,7 @@ impl Quota {
     }
 
     /// Takes on this node's part of the excess; once for each round, when the figures are fresh.
-    pub(super) fn take_share(&mut self, own: Usage) {
+    pub(super) fn take_share(&mut self, own: PoolUsage) {
         let own = self.settled(own);
         self.allowance = self.spare(own) / OWN_EXCESS_SHARE;
         if let share @ 1.. = self.share_of_excess(own) {
@@ -142,7 +142,7 @@ impl Quota {
     }
 
     /// Whether a round is needed now, given what all nodes were sent last; if `is_due`, any change counts.
-    pub(super) fn wants_round(&self, own: Usage, sent: Usage, is_due: bool) -> bool {
+    pub(super) fn wants_round(&self, own: PoolUsage, sent: PoolUsage, is_due: bool) -> bool {
         let own = self.settled(own);
         let step = self.limit / SLACK_SHARE / self.primaries / 2;
         let is_urgent = own.used.abs_diff(sent.used) > step.max(self.window() / 2)

@@ -69,7 +69,7 @@ pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
         let bytes_max = if derives_keys && !operand.is_overwritten {
             sorted_bytes_max(planner)
         } else {
-            SMALL_BYTES_MAX.min(planner.shared.whole_bytes_max())
+            SMALL_BYTES_MAX.min(planner.shared.memory.usage.whole_bytes_max())
         };
         copies.add(planner, operand, bytes_max);
     }
@@ -78,8 +78,8 @@ pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
 
 /// The most memory of a value that SORT fetches for BY or GET.
 fn sorted_bytes_max(planner: &Planner<'_>) -> u64 {
-    (planner.shared.room_up_to(planner.shared.excess_bytes_max()) / SORT_COPIES)
-        .max(planner.shared.whole_bytes_max())
+    (planner.shared.memory.usage.room_up_to(planner.shared.memory.usage.excess_bytes_max()) / SORT_COPIES)
+        .max(planner.shared.memory.usage.whole_bytes_max())
 }
 
 impl Copies {
@@ -142,7 +142,7 @@ impl Copies {
             return Err(commands::error::NO_ROOM);
         }
         let scratch =
-            Scratch::single(&self.copies(), planner.shared.hash_seed(), planner.wall).ok_or(CORRUPT)?;
+            Scratch::single(&self.copies(), planner.shared.node.hash_seed(), planner.wall).ok_or(CORRUPT)?;
         let now = scratch.time_before_expiry(planner.wall);
         let entry = scratch.store.peek(db, source, scratch.store.hash(source), now);
         let mut derived = sort::derived_keys(planner.args, entry);
@@ -190,7 +190,8 @@ impl Copies {
     }
 
     fn run_here(&mut self, planner: &mut Planner<'_>) -> Next {
-        let Some(mut scratch) = Scratch::single(&self.copies(), planner.shared.hash_seed(), planner.wall)
+        let Some(mut scratch) =
+            Scratch::single(&self.copies(), planner.shared.node.hash_seed(), planner.wall)
         else {
             return planner.error(CORRUPT);
         };

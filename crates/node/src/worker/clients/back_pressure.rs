@@ -12,7 +12,7 @@ use crate::shared::{LARGE_BYTES, Mail, Reservation, STALL_MAX};
 use crate::worker::clients::Clients;
 use crate::worker::connection::Connection;
 use crate::worker::connection::order::Grouping;
-use crate::worker::env::pressure::PRESSED_BYTES;
+use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use crate::worker::env::{CHOKE_BYTES, Env};
 use crate::worker::queues::{Flush, Queues};
 use std::time::Duration;
@@ -84,12 +84,12 @@ impl Clients {
         match root.owner {
             Owner::Connection(key) => {
                 let Some(it) = self.get(key) else { return false };
-                let unread_max = if env.is_pressed { PRESSED_BYTES } else { it.flow.unsent_max };
+                let unread_max = if env.is_over_budget { OVER_BUDGET_BYTES } else { it.flow.unsent_max };
                 it.flow.is_throttled
                     && (it.flow.awaits_room()
                         || it.unread_bytes() > unread_max
                         || (it.gated > 0 && it.unsent_bytes() > unread_max)
-                        || it.expects_much(env.is_pressed))
+                        || it.expects_much(env.is_over_budget))
             }
             Owner::Call(key) => self
                 .callers
@@ -116,7 +116,7 @@ impl Clients {
     pub(crate) fn has_read(&mut self, queues: &mut Queues, conn_id: SlabId) {
         let Some(connection) = self.get_mut(conn_id) else { return };
         connection.flow.has_progressed = true;
-        if connection.unread_bytes() > PRESSED_BYTES {
+        if connection.unread_bytes() > OVER_BUDGET_BYTES {
             return;
         }
         connection.flow.drained();
@@ -152,7 +152,7 @@ impl Clients {
             connection.free_buffers();
         }
         let bytes = connection.buffered_bytes();
-        let is_unread = connection.unread_bytes() > PRESSED_BYTES;
+        let is_unread = connection.unread_bytes() > OVER_BUDGET_BYTES;
         if connection.session.blocked && !is_unread {
             self.survey_blocked(env, queues, conn_id, bytes);
             return bytes;
@@ -170,8 +170,8 @@ impl Clients {
         }
         let stalled_for = env.now.since(*flow.stalled_since.get_or_insert(env.now));
         let is_in_the_way =
-            env.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
-        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
+            env.is_over_budget || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
+        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * OVER_BUDGET_BYTES && !may_stay {
             self.evict_client(env, queues, conn_id, bytes);
         } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
             // The client is not reading.
@@ -201,7 +201,7 @@ impl Clients {
             if env.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
                 self.evict_client(env, queues, conn_id, bytes);
             }
-        } else if connection.input.len() > PRESSED_BYTES {
+        } else if connection.input.len() > OVER_BUDGET_BYTES {
             // Make the driver resume reading.
             self.flush_now(queues, conn_id);
         }
@@ -212,9 +212,9 @@ impl Clients {
         let Some(connection) = self.get(conn_id) else { return false };
         let flow = &connection.flow;
         let unparsed = connection.input.len();
-        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
+        if flow.reads_on || (connection.session.blocked && unparsed > OVER_BUDGET_BYTES) {
             return connection.unparsed_bytes() > env.limits.query_bytes_max
-                || (env.limits.has_budget() && !env.shared.has_room_for_input());
+                || (env.limits.has_budget() && !env.memory.usage.has_room_for_input());
         }
         let has_enough =
             flow.has_overflow() || (unparsed > env.input_bytes_max && unparsed >= flow.expected_bytes);
@@ -224,7 +224,7 @@ impl Clients {
 
     /// Handles stalled clients; returns the transit memory of all.
     pub(crate) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
-        let has_plenty = env.shared.transit_bytes() < env.shared.transit_budget() / 2;
+        let has_plenty = env.memory.usage.transit_bytes() < env.memory.usage.transit_budget() / 2;
         let calls: usize = self.paused_calls.iter().map(|posted| posted.call.words.len_bytes()).sum();
         let keys = self.connections.keys().into_iter();
         calls + keys.map(|key| self.survey_connection(env, queues, key, has_plenty)).sum::<usize>()
@@ -235,7 +235,7 @@ impl Clients {
 #[inline]
 pub(crate) fn is_backed_up(env: &mut Env, connection: &Connection) -> bool {
     connection.flow.awaits_room()
-        || (connection.unsent_bytes() > PRESSED_BYTES && has_much_unsent(env, connection))
+        || (connection.unsent_bytes() > OVER_BUDGET_BYTES && has_much_unsent(env, connection))
 }
 
 fn has_much_unsent(env: &mut Env, connection: &Connection) -> bool {
@@ -245,7 +245,7 @@ fn has_much_unsent(env: &mut Env, connection: &Connection) -> bool {
 }
 
 fn reserve(env: &Env, mail: impl Fn() -> Mail + Send + Sync + 'static, bytes: u64) -> Option<Reservation> {
-    env.shared.reserve(bytes, || env.waker(mail))
+    env.memory.usage.reserve(bytes, || env.waker(mail))
 }
 
 /// Whether a read may keep a reply of `bytes`. If not, it runs again once memory is reserved.
@@ -260,8 +260,8 @@ pub(crate) fn keeps_reply(env: &mut Env, conn_id: SlabId, connection: &mut Conne
 pub(super) fn has_too_many_messages(env: &Env, unsent: usize, latest: usize) -> bool {
     unsent > LARGE_BYTES
         && env.limits.has_budget()
-        && unsent as u64 > env.shared.transit_ceiling() / BLAMED_SHARE
-        && env.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
+        && unsent as u64 > env.memory.usage.transit_ceiling() / BLAMED_SHARE
+        && env.memory.usage.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
 }
 
 /// Reserves memory for the `missing` bytes of a partial command, after the complete ones have run.
@@ -275,7 +275,11 @@ pub(crate) fn expect_input(
 ) {
     let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
     let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
-    if is_large || env.is_pressed || connection.flow.reservation.is_some() || connection.flow.has_overflow() {
+    if is_large
+        || env.is_over_budget
+        || connection.flow.reservation.is_some()
+        || connection.flow.has_overflow()
+    {
         expect_large(queues, env, conn_id, connection, expected, missing);
     } else if missing > 0 {
         // Options may follow a value, and must not make the buffer grow again.
@@ -298,9 +302,9 @@ fn expect_large(
         (connection.flow.reservation, connection.flow.is_spent) = (None, false);
         return;
     }
-    connection.flow.has_progressed |= connection.unread_bytes() <= PRESSED_BYTES;
+    connection.flow.has_progressed |= connection.unread_bytes() <= OVER_BUDGET_BYTES;
     let queued = connection.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
-    let wanted = expected.max(if env.is_pressed { queued } else { 0 });
+    let wanted = expected.max(if env.is_over_budget { queued } else { 0 });
     connection.release_room();
     if wanted > LARGE_BYTES && connection.flow.is_spent {
         // It queues for memory again once its last request has been answered.

@@ -40,7 +40,7 @@ impl Clients {
                 self.send_invalidation(env, queues, other, &invalidated, true);
             }
             Some((worker, other)) => {
-                env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
+                env.node.post(usize::from(worker), Mail::Invalidation(other, invalidated));
             }
             None => self.break_redirect(env, queues, client, id),
         }

@@ -37,15 +37,14 @@ impl Clients {
             .into_iter()
             .filter(|key| self.get(*key).is_some_and(|it| it.session.blocked))
         {
-            env.shared
-                .post(env.index, crate::shared::mail::Mail::Unblock(key, commands::host::Unblock::Error));
+            env.node.post(env.index, crate::shared::mail::Mail::Unblock(key, commands::host::Unblock::Error));
         }
     }
 
     /// Closes the clients that this node has failed for `forward-timeout-ms` by being cut off. Most libraries try
     /// another address only when their connection ends. Those who only inspect the node, or take stale reads, stay.
     pub(crate) fn close_if_cut_off(&mut self, env: &Env, queues: &mut Queues) {
-        self.cut_off_since = self.cut_off_since.or(Some(env.now)).filter(|_| env.shared.serving.is_cut_off());
+        self.cut_off_since = self.cut_off_since.or(Some(env.now)).filter(|_| env.node.serving.is_cut_off());
         let Some(since) = self.cut_off_since.filter(|_| !env.limits.stale_reads) else { return };
         for key in self.connections.keys() {
             let Some(connection) = self.get_mut(key) else { continue };
@@ -57,7 +56,7 @@ impl Clients {
                         || it.is(ConnectionOp::Exec)
                         || matches!(it.run, Run::Script(_) | Run::Nodes { .. })
                 });
-            let has_waited = env.now.since(since.max(session.created)) >= env.shared.config.forward_timeout;
+            let has_waited = env.now.since(since.max(session.created)) >= env.node.config.forward_timeout;
             if needs_cluster && has_waited && !session.is_loader && !session.readonly {
                 // Open replies still go out, but a blocked command's would never come.
                 connection.closing = true;

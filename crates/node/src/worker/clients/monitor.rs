@@ -42,7 +42,7 @@ pub(crate) fn begin_monitoring(env: &Env, conn_id: SlabId, connection: &mut Conn
     }
     let mut monitors = env.shared.clients.monitors.lock();
     monitors.push(subscriber(env, conn_id));
-    env.shared.shortcuts.set(Reason::Monitored, true);
+    env.node.shortcuts.set(Reason::Monitored, true);
 }
 
 /// Ends MONITOR mode for a connection.
@@ -53,7 +53,7 @@ pub(crate) fn end_monitoring(env: &Env, key: SlabId) {
     let who = subscriber(env, key);
     let mut monitors = env.shared.clients.monitors.lock();
     monitors.retain(|other| *other != who);
-    env.shared.shortcuts.set(Reason::Monitored, !monitors.is_empty());
+    env.node.shortcuts.set(Reason::Monitored, !monitors.is_empty());
 }
 
 /// The database in a line of [`commands::server::monitor::line`], which may come from another node: `+time [db client] ...`.

@@ -159,7 +159,7 @@ impl Clients {
     pub(crate) fn after_late_reply(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
         let Some(connection) = self.get_mut(conn_id) else { return };
         queues.observer.finish(env, &mut connection.observed());
-        limit_output(connection, &env.limits, env.shared.stats.of(env.index));
+        limit_output(connection, &env.limits, env.node.stats.of(env.index));
         let goes_on = connection.stalled;
         connection.spend_room();
         if connection.flow.is_throttled {
@@ -243,7 +243,7 @@ impl Clients {
         let mut idle = Vec::new();
         let own = env.shared.registry.exchange(env.worker(), std::mem::take(&mut queues.outgoing), &mut idle);
         for worker in idle {
-            env.shared.post(usize::from(worker), Mail::Publish(Vec::new()));
+            env.node.post(usize::from(worker), Mail::Publish(Vec::new()));
         }
         own.iter().for_each(|message| self.show(env, queues, message));
     }

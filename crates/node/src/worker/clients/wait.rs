@@ -240,7 +240,7 @@ fn first_to_confirm(env: &Env, wanted: Wanted) -> Option<Stage> {
         // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
         Wanted::Logs { position: u64::MAX, .. } => None,
         Wanted::Logs { replicas: 0, .. } if !env.shared.durability.syncs_later() => None,
-        _ if env.shared.config.wait_for_in_sync => Some(Stage::Durable),
+        _ if env.node.config.wait_for_in_sync => Some(Stage::Durable),
         _ => Some(Stage::Replicated),
     }
 }

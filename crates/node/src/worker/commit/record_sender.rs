@@ -15,7 +15,7 @@ use stdx::PartitionId;
 
 /// The sender of a partition.
 pub(crate) fn sender_of(env: &Env, partition: PartitionId, state: &State) -> usize {
-    state.sender.map_or_else(|| env.shared.owner_of(partition), usize::from)
+    state.sender.map_or_else(|| env.node.owner_of(partition), usize::from)
 }
 
 /// Makes this worker the sender of a partition if it can be; returns the sender.

@@ -21,7 +21,7 @@ pub(crate) fn answer(
         Ok(()) => reply.ok(),
         Err(text) => {
             reply.error(text);
-            env.shared.stats.of(env.index).error(text.as_bytes());
+            env.node.stats.of(env.index).error(text.as_bytes());
         }
     }
     if !connection.discards(mode) {
@@ -31,7 +31,7 @@ pub(crate) fn answer(
 }
 
 pub(crate) fn answer_error(env: &Env, connection: &mut Connection, text: &str, mode: ReplyMode) {
-    env.shared.stats.of(env.index).error(text.as_bytes());
+    env.node.stats.of(env.index).error(text.as_bytes());
     connection.session.end_caching();
     if connection.discards(mode) {
         return;

@@ -4,7 +4,7 @@ use crate::base::Queued;
 use crate::shared::Reservation;
 use crate::worker::connection::{BUFFER_KEEP_BYTES, Connection};
 use crate::worker::env::CHOKE_BYTES;
-use crate::worker::env::pressure::PRESSED_BYTES;
+use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use std::collections::VecDeque;
 use stdx::Mono;
 use stdx::limits::QUEUE_KEPT_MAX;
@@ -150,7 +150,7 @@ impl Connection {
     #[inline]
     pub(crate) fn release_room(&mut self) {
         let is_answered = self.is_direct() || (self.deferred > 0 && self.in_flight == 0);
-        if self.flow.is_spent && is_answered && self.unread_bytes() <= PRESSED_BYTES {
+        if self.flow.is_spent && is_answered && self.unread_bytes() <= OVER_BUDGET_BYTES {
             (self.flow.reservation, self.flow.is_spent) = (None, false);
         }
     }

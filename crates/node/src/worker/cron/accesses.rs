@@ -8,7 +8,6 @@ use std::time::Duration;
 use effect::RecordBuilder;
 use stdx::{Mono, PartitionId, Wall};
 
-use super::Cron;
 use crate::base::Counter;
 use crate::wire::replica_reads::Message;
 use crate::worker::env::Env;
@@ -22,7 +21,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// A worker's pass over its part of the partitions.
 #[derive(Default)]
-pub(super) struct Pass {
+pub(crate) struct AccessPass {
     /// The partition and the place at which it goes on.
     next: Option<(usize, u64)>,
     began: Wall,
@@ -33,29 +32,28 @@ pub(super) struct Pass {
     reads: u64,
 }
 
-impl Cron {
-    pub(crate) fn send_accesses(&mut self, env: &Env, peers: &mut PeerLinks, queues: &mut Queues) {
-        if env.routing.followers.is_empty() || !env.shared.memory.data.copies_uses.load(Relaxed) {
+impl AccessPass {
+    pub(crate) fn step(&mut self, env: &Env, peers: &mut PeerLinks, queues: &mut Queues) {
+        if env.routing.followers.is_empty() || !env.memory.usage.data.copies_uses.load(Relaxed) {
             return;
         }
-        let pass = &mut self.accesses;
-        if pass.next.is_none() && env.now >= pass.due_at {
+        if self.next.is_none() && env.now >= self.due_at {
             let reads =
-                env.shared.stats.total(Counter::Hits) + env.shared.stats.total(Counter::ReplicaReadsReported);
-            *pass = Pass {
-                next: (reads != pass.reads).then_some((env.index, 0)),
+                env.node.stats.total(Counter::Hits) + env.node.stats.total(Counter::ReplicaReadsReported);
+            *self = AccessPass {
+                next: (reads != self.reads).then_some((env.index, 0)),
                 began: env.wall,
-                since: pass.began,
+                since: self.began,
                 due_at: env.now + PERIOD,
                 reads,
             };
         }
         let mut keys_left = STEP_KEYS;
         while keys_left > 0
-            && let Some((number, from)) = pass.next.take()
+            && let Some((number, from)) = self.next.take()
             && let Some(handle) = env.partition_locks.get(PartitionId(number as u16))
         {
-            pass.next = Some((number + env.shared.config.workers, 0));
+            self.next = Some((number + env.node.config.workers, 0));
             let Some(held) =
                 env.routing.map.assignment(handle.id).filter(|it| it.primary == Some(env.routing.me))
             else {
@@ -65,11 +63,11 @@ impl Cron {
             let copied = handle.state.lock().store.copy_uses(
                 from..store::PLACE_END,
                 keys_left,
-                Some(pass.since..env.wall),
+                Some(self.since..env.wall),
                 &mut effects,
             );
             keys_left = keys_left.saturating_sub(copied.keys);
-            pass.next = copied.next.map(|place| (number, place)).or(pass.next);
+            self.next = copied.next.map(|place| (number, place)).or(self.next);
             for node in held.replicas().chain(held.learners.iter().copied()).filter(|_| !effects.is_empty()) {
                 if let Some(key) = peers.link_to(node)
                     && let Some(link) = peers.link_mut(key).filter(|link| !link.is_congested())

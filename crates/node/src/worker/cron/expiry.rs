@@ -96,16 +96,15 @@ impl Cron {
 
     /// Runs one slice of the current round; ends the round if nothing more is due.
     pub(crate) fn expire_slice(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
-        let (me, workers) =
-            if self.expiry.is_behind { (0, 1) } else { (env.index, env.shared.config.workers) };
+        let (me, workers) = if self.expiry.is_behind { (0, 1) } else { (env.index, env.node.config.workers) };
         let partition_locks = Arc::clone(&env.partition_locks);
         let mine = usize::from(partition_locks.len()).saturating_sub(me).div_ceil(workers);
         let mut budget = self.expiry.budget(env.now);
         while budget > 0 {
             if self.expiry.clean >= mine
-                || !env.shared.may_serve(env.now)
+                || !env.node.may_serve(env.now)
                 || env.shared.is_paused()
-                || env.shared.shortcuts.concern_site()
+                || env.node.shortcuts.concern_site()
             {
                 return self.expiry.end();
             }
@@ -119,7 +118,7 @@ impl Cron {
             budget = budget.saturating_sub(removed);
             self.expiry.clean = if removed < wanted { self.expiry.clean + 1 } else { 0 };
         }
-        self.expiry.slice_end = env.shared.clock.mono();
+        self.expiry.slice_end = env.node.clock.mono();
     }
 
     /// Removes up to `keys_max` expired keys and fields from one partition; returns the work in keys.
@@ -141,27 +140,27 @@ impl Cron {
         if state.primary().is_none() || state.is_handing_over {
             let garbage = state.store.take_garbage();
             drop(state);
-            env.shared.free(garbage);
+            env.node.free(garbage);
             return swept.work;
         }
         state.maintain_cache_leases(env.wall);
         state.expire_invalidations(env.now);
-        state.change_times.stamp(|| env.shared.clock.mono());
+        state.change_times.stamp(|| env.node.clock.mono());
         state.branches.history.forget_expired(env.wall);
         state.shrink_if_empty();
-        let mut notes = env.shared.events.enabled().is_on().then_some(notify.buffers().0);
+        let mut notes = env.node.events.enabled().is_on().then_some(notify.buffers().0);
         if let Some(notes) = &mut notes {
             notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
         }
         let removed =
-            state.expire(env.wall, env.now, keys_max, env.shared.stats.of(env.index), notes.as_deref_mut());
+            state.expire(env.wall, env.now, keys_max, env.node.stats.of(env.index), notes.as_deref_mut());
         let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
         if removed + fields + swept.work == 0 {
             return 0;
         }
         if removed > 0 && swept.work > swept.searched && state.store.has_invalidations() {
             // Invalidated in a transaction, or under a former primary; the other partitions will be alike.
-            env.shared.eviction.note_reclaimable(PartitionId(env.partition_locks.len() - 1));
+            env.memory.eviction.note_reclaimable(PartitionId(env.partition_locks.len() - 1));
         }
         let is_long_ago = |at: Wall| {
             at != INVALIDATED && Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND
@@ -175,10 +174,10 @@ impl Cron {
         if !state.blocked.is_empty() {
             state.wake_blocked(env.wall, &mut woken);
         }
-        env.shared.events.note(notify.buffers().0);
+        env.node.events.note(notify.buffers().0);
         drop(state);
         queues.deliveries.extend(woken.into_iter().map(wakes));
-        env.shared.free(garbage);
+        env.node.free(garbage);
         if to_replicate {
             queues.to_replicate.push(handle.id);
         }

@@ -24,7 +24,7 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     let args = Args::new(&argv);
     let source = Source { entrance: Entrance::Call, user: call.user.as_deref(), db: call.db };
     let admitted = find_command(&worker.env, args, false).and_then(|command| {
-        admit_command(&worker.env, &mut worker.queues, &mut worker.eviction, source, command, args)
+        admit_command(&worker.env, &mut worker.queues, &mut worker.enforcer, source, command, args)
             .map(|()| command)
     });
     let command = match admitted {

@@ -23,10 +23,10 @@ impl Worker {
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
         let mut clients = self.env.shared.clients.records.lock();
-        let is_loader = self.env.shared.serving.loader_sockets.lock().remove(&fd);
+        let is_loader = self.env.node.serving.loader_sockets.lock().remove(&fd);
         let refusal = match peer {
             _ if is_loader => None,
-            Ok(peer) if self.env.shared.refuses(peer.ip()) => Some(PROTECTED),
+            Ok(peer) if self.env.shared.users.refuses(peer.ip()) => Some(PROTECTED),
             _ if clients.len() >= self.env.limits.clients_max => Some(MAX_CLIENTS_REACHED),
             _ => None,
         };

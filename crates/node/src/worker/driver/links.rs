@@ -113,7 +113,7 @@ impl Worker {
     pub fn process_link(&mut self, link_id: SlabId) {
         let Some(link) = self.peers.link_mut(link_id) else { return };
         let peer = link.peer;
-        if self.env.shared.shortcuts.concern_site()
+        if self.env.node.shortcuts.concern_site()
             && self.env.routing.map.member(peer.node).is_some_and(|it| !it.is_alive())
             && !stdx::planted("take-writes-from-a-failed-node")
         {
@@ -126,7 +126,7 @@ impl Worker {
         let mut released = std::mem::take(&mut self.queues.released);
         let mut run = FrameRun::default();
         let mut at = 0;
-        let began = self.env.shared.clock.mono();
+        let began = self.env.node.clock.mono();
         self.env.now = began;
         let mut frames = 0;
         let mut timed_to = 0;
@@ -134,7 +134,7 @@ impl Worker {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
                     handle_run(self, link_id, peer, &mut run, &mut released);
-                    if self.env.shared.clock.mono().since(began) > TURN_TIME {
+                    if self.env.node.clock.mono().since(began) > TURN_TIME {
                         self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
@@ -152,7 +152,7 @@ impl Worker {
                         continue;
                     }
                     timed_to = at;
-                    if at < input.len() && self.env.shared.clock.mono().since(began) > TURN_TIME {
+                    if at < input.len() && self.env.node.clock.mono().since(began) > TURN_TIME {
                         self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
@@ -193,7 +193,7 @@ impl Worker {
 
     /// Handles a closed link: its unanswered requests fail or are retried.
     pub fn link_closed(&mut self, link_id: SlabId) {
-        self.env.now = self.env.shared.clock.mono();
+        self.env.now = self.env.node.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
         self.env.shared.listen(listener(&self.env, Some(link_id)), false);
         self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
@@ -276,7 +276,7 @@ fn handle_frame<'a>(
         Frame::Credit(message) => {
             handle_run(worker, link_id, peer, run, released);
             worker.peers.take_credit(&worker.env, link_id, message);
-            worker.eviction.make_room(&worker.env, &mut worker.queues, std::time::Duration::ZERO);
+            worker.enforcer.make_room(&worker.env, &mut worker.queues, std::time::Duration::ZERO);
         }
         Frame::ReplicaReads(message) => {
             handle_run(worker, link_id, peer, run, released);
@@ -322,7 +322,7 @@ fn handle_run(
 }
 
 fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
-    let seed = worker.env.shared.hash_seed();
+    let seed = worker.env.node.hash_seed();
     let layout = worker.env.routing.layout();
     let place = |request: &SingleKeyRequest<'_>| {
         let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);

@@ -116,7 +116,7 @@ impl Worker {
         connection.timeline.consume(at, input.len(), self.env.turn_began);
         connection.input = input;
         settle_input(self, conn_id, &mut connection, at, missing);
-        limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
+        limit_output(&mut connection, &self.env.limits, self.env.node.stats.of(self.env.index));
         self.clients.put_back(conn_id, connection);
         self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
@@ -255,7 +255,7 @@ fn handle_command(
     let admitted = admit_on_connection(
         &worker.env,
         &mut worker.queues,
-        &mut worker.eviction,
+        &mut worker.enforcer,
         conn_id,
         connection,
         command,
@@ -460,7 +460,7 @@ fn settle_input(
     expect_input(&mut worker.queues, &worker.env, conn_id, connection, missing);
     if taken > LARGE_BYTES {
         // Evict now: the next write may never come.
-        worker.eviction.make_room(&worker.env, &mut worker.queues, Duration::ZERO);
+        worker.enforcer.make_room(&worker.env, &mut worker.queues, Duration::ZERO);
     }
 }
 

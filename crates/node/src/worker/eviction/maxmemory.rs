@@ -4,7 +4,7 @@ use crate::base::Counter;
 use crate::partition::data_meter::Pool;
 use crate::shared::{LARGE_BYTES, Room};
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::eviction::reclaim::reclaim;
 use crate::worker::queues::Queues;
 use cluster::map::Role;
@@ -20,7 +20,7 @@ pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
 /// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
 const EVICTING_BYTES: u64 = 1024 * 1024;
 
-impl Eviction {
+impl LimitEnforcer {
     /// Whether a write to these partitions is refused, as far as this node knows: it holds one and is full, or a
     /// replica of its own is. Without any partition, this node alone counts.
     #[inline]
@@ -31,7 +31,7 @@ impl Eviction {
         partitions: impl FnOnce() -> P,
     ) -> bool {
         let is_full = self.is_full(env, queues);
-        (is_full || env.shared.lacks_credit() && env.limits.memory_bytes_max > 0)
+        (is_full || env.memory.credits.are_low() && env.limits.memory_bytes_max > 0)
             && lacks_room_for(env, is_full, &mut partitions().into_iter())
     }
 
@@ -41,15 +41,15 @@ impl Eviction {
             Room::Enough => false,
             Room::Soon => {
                 // Otherwise writes could outrun the lazy-free thread.
-                env.shared.platform.yield_to_freeing();
+                env.node.platform.yield_to_freeing();
                 false
             }
             Room::None => {
                 // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
-                let limits = env.shared.limits();
-                env.shared.set_eviction_policy(limits.eviction);
-                env.shared.set_memory_limits(&limits);
-                env.shared.count_exactly();
+                let limits = env.node.limits();
+                env.memory.eviction.set_policy(limits.eviction);
+                env.memory.set_limits(&limits);
+                env.memory.usage.count_exactly();
                 self.make_room_for(env, queues, 0, limits.memory_bytes_max, EVICTING_MAX) == Room::None
             }
         }
@@ -60,7 +60,7 @@ impl Eviction {
     pub(crate) fn has_room(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
         !env.limits.has_budget()
             || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough
-                && !env.shared.lacks_credit()
+                && !env.memory.credits.are_low()
                 && !env.refresh_pressure_if_due())
     }
 
@@ -111,7 +111,7 @@ impl Eviction {
         self.is_evicting
     }
 
-    /// Like [`Eviction::make_room`], counting `bytes` that are about to be stored.
+    /// Like [`LimitEnforcer::make_room`], counting `bytes` that are about to be stored.
     #[inline]
     fn make_room_for(
         &mut self,
@@ -125,17 +125,17 @@ impl Eviction {
         if limit == 0 {
             return Room::Enough;
         }
-        if env.shared.lacks_credit() {
+        if env.memory.credits.are_low() {
             self.make_room_at_replicas(env, queues, patience);
         }
-        let credits = &env.shared.credits;
+        let credits = &env.memory.credits;
         let limit = credits.limit_under(limit);
-        let mut used = env.shared.memory_kept();
-        if env.shared.compression.is_urgent_at(used + bytes) {
+        let mut used = env.memory.usage.kept_bytes();
+        if env.memory.compression.is_urgent_at(used + bytes) {
             if let Some(room) = self.compress(env, bytes, limit) {
                 return room;
             }
-            used = env.shared.memory_kept();
+            used = env.memory.usage.kept_bytes();
         }
         self.has_grown |= credits.has_grown(used, limit);
         // The limit may have been lowered since the leeways were set.
@@ -143,28 +143,28 @@ impl Eviction {
         let most = with(&credits.eviction_leeway);
         let aim = most.saturating_sub(bytes);
         if used <= aim {
-            return env.shared.room_at_hand(most);
+            return env.memory.usage.room_at_hand(most);
         }
         let (room, count) = evict(env, queues, (Pool::Node, aim), patience);
-        self.is_evicting |= count > 0 && env.shared.memory_kept() > aim;
-        if room == Room::Enough { room } else { env.shared.room_at_hand(with(&credits.refusal_leeway)) }
+        self.is_evicting |= count > 0 && env.memory.usage.kept_bytes() > aim;
+        if room == Room::Enough { room } else { env.memory.usage.room_at_hand(with(&credits.refusal_leeway)) }
     }
 
     /// Compresses instead of evicting; `None` once that frees too little.
     #[cold]
     fn compress(&mut self, env: &Env, bytes: u64, limit: u64) -> Option<Room> {
-        env.shared.compress_for(bytes, env.now).then_some(())?;
-        let used = env.shared.memory_kept();
-        self.has_grown |= env.shared.credits.has_grown(used, limit);
+        env.memory.compression.compress_for(bytes, env.now).then_some(())?;
+        let used = env.memory.usage.kept_bytes();
+        self.has_grown |= env.memory.credits.has_grown(used, limit);
         self.is_evicting |= used + bytes > limit;
-        Some(if env.shared.eviction.evicts() { Room::Enough } else { env.shared.room_at_hand(limit) })
+        Some(if env.memory.eviction.evicts() { Room::Enough } else { env.memory.usage.room_at_hand(limit) })
     }
 
     #[inline(never)]
     fn make_room_at_replicas(&mut self, env: &Env, queues: &mut Queues, patience: Duration) {
-        let (_, count) = evict(env, queues, (Pool::Replicated, env.shared.memory.limit()), patience);
-        env.shared.review_credits();
-        self.is_evicting = count > 0 && env.shared.lacks_credit();
+        let (_, count) = evict(env, queues, (Pool::Replicated, env.memory.usage.limit()), patience);
+        env.memory.credits.review();
+        self.is_evicting = count > 0 && env.memory.credits.are_low();
     }
 }
 
@@ -172,10 +172,10 @@ impl Eviction {
 fn lacks_room_for(env: &Env, is_full: bool, partitions: &mut dyn Iterator<Item = PartitionId>) -> bool {
     let assignments = partitions.filter_map(|id| env.routing.map.assignment(id));
     let verdicts = assignments.map(|held| match held.role_of(env.routing.me) {
-        Role::Primary => is_full || env.shared.is_refused_by(held.replicas()),
+        Role::Primary => is_full || env.memory.credits.is_refused_by(held.replicas()),
         Role::InSync => is_full,
         // In a full cluster it is refused as by one Redis, which for a MULTI is at once.
-        Role::Learner | Role::None => is_full && env.shared.may_be_full(&held.in_sync, env.now),
+        Role::Learner | Role::None => is_full && env.memory.credits.may_be_full(&held.in_sync, env.now),
     });
     verdicts.max().unwrap_or(is_full)
 }
@@ -187,8 +187,10 @@ fn await_freeing(env: &Env, bytes: u64) {
     const COPIES: u64 = 3;
     /// The value takes about as long to store as so many yields for each [`EVICTING_BYTES`].
     const YIELDS: u64 = 50;
-    let platform = &env.shared.platform;
-    if env.shared.memory_kept() + platform.discarded_bytes() + COPIES * bytes > env.limits.memory_bytes_max {
+    let platform = &env.node.platform;
+    if env.memory.usage.kept_bytes() + platform.discarded_bytes() + COPIES * bytes
+        > env.limits.memory_bytes_max
+    {
         let yields = (0..bytes / EVICTING_BYTES * YIELDS).take_while(|_| platform.discarded_bytes() > 0);
         yields.for_each(|_| platform.yield_to_freeing());
     }
@@ -201,7 +203,7 @@ fn patience_for(bytes: u64) -> Duration {
 
 /// Whether this worker must register keys with the evictor between turns. Only one worker does.
 pub(super) fn registers_keys(env: &Env) -> bool {
-    env.index == 0 && env.shared.eviction.is_enrolling()
+    env.index == 0 && env.memory.eviction.is_enrolling()
 }
 
 /// Evicts until a store or the node is down to a size, and returns how many keys that took.
@@ -211,9 +213,9 @@ pub(super) fn evict(env: &Env, queues: &mut Queues, aim: (Pool, u64), patience: 
     }
     let mut count = 0;
     let (pool, limit) = aim;
-    let room = env.shared.make_room(pool, limit, env.now, patience, &mut |db, to_replicate| {
+    let room = env.memory.eviction.make_room(pool, limit, env.now, patience, &mut |db, to_replicate| {
         count += 1;
-        env.shared.stats.of(env.index).add_in(db, Counter::Evicted, 1);
+        env.node.stats.of(env.index).add_in(db, Counter::Evicted, 1);
         queues.to_replicate.extend(to_replicate);
     });
     (room, count)

@@ -16,17 +16,17 @@ const STEP_KEYS: usize = 16;
 pub(super) fn reclaim(env: &Env, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> Option<u64> {
     let mut count = 0;
     let mut until = None;
-    while let Some(id) = env.shared.eviction.next_to_reclaim()
-        && env.shared.room_in(aim.0, aim.1) == Room::None
-        && env.shared.may_serve(env.now)
+    while let Some(id) = env.memory.eviction.next_to_reclaim()
+        && env.memory.eviction.room_in(aim.0, aim.1) == Room::None
+        && env.node.may_serve(env.now)
     {
         let removed = env.partition_locks.get(id).map_or(0, |handle| reclaim_in(env, queues, handle, aim.0));
         if removed == 0 {
-            env.shared.eviction.note_reclaimed(id);
+            env.memory.eviction.note_reclaimed(id);
             continue;
         }
         count += removed;
-        let time = env.shared.clock.mono();
+        let time = env.node.clock.mono();
         if time >= *until.get_or_insert(time + patience) {
             return Some(count);
         }
@@ -47,18 +47,18 @@ fn reclaim_in(env: &Env, queues: &mut Queues, handle: PartitionHandle<'_>, pool:
     };
     let before = len(&state.store);
     let mut events = Vec::new();
-    let mut notes = env.shared.events.enabled().is_on().then_some(&mut events);
+    let mut notes = env.node.events.enabled().is_on().then_some(&mut events);
     if let Some(notes) = &mut notes {
         notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
     }
-    state.expire(env.wall, env.now, swept.work, env.shared.stats.of(env.index), notes);
+    state.expire(env.wall, env.now, swept.work, env.node.stats.of(env.index), notes);
     if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
         queues.to_replicate.push(handle.id);
     }
     let after = len(&state.store);
     let garbage = state.store.take_garbage();
-    env.shared.events.note(&mut events);
+    env.node.events.note(&mut events);
     drop(state);
-    env.shared.free(garbage);
+    env.node.free(garbage);
     before.saturating_sub(after)
 }

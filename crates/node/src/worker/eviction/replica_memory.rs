@@ -5,7 +5,7 @@ use crate::shared::Room;
 use crate::shared::routing::Routing;
 use crate::shared::site::STANDBY_RESERVE_SHARE;
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::queues::Queues;
 use cluster::balance::SPARE_SHARE;
 use cluster::{Assignment, ClusterMap};
@@ -119,23 +119,23 @@ impl CopyRoom {
     }
 }
 
-impl Eviction {
+impl LimitEnforcer {
     /// `None` if there is no limit.
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
         let room = self.make_room(env, queues, Duration::ZERO);
         // Otherwise records could outrun the lazy-free thread.
-        for _ in
-            (0..YIELDS_MAX).take_while(|_| room == Room::Soon && env.shared.room_at_hand(limit) == Room::Soon)
+        for _ in (0..YIELDS_MAX)
+            .take_while(|_| room == Room::Soon && env.memory.usage.room_at_hand(limit) == Room::Soon)
         {
-            env.shared.platform.yield_to_freeing();
+            env.node.platform.yield_to_freeing();
         }
         let has_room = room != Room::None;
-        let unevictable = env
-            .shared
-            .memory_kept()
-            .saturating_sub(env.shared.credits.evictable_bytes.load(std::sync::atomic::Ordering::Relaxed));
-        let evicts = has_room && env.shared.eviction.evicts() && unevictable <= limit - limit / SPARE_SHARE;
+        let unevictable =
+            env.memory.usage.kept_bytes().saturating_sub(
+                env.memory.credits.evictable_bytes.load(std::sync::atomic::Ordering::Relaxed),
+            );
+        let evicts = has_room && env.memory.eviction.evicts() && unevictable <= limit - limit / SPARE_SHARE;
         let prefers_writes = env.now >= self.takes_copies_until && !stdx::planted("fill-up-with-copies");
         Some(CopyRoom {
             limit,
@@ -145,7 +145,7 @@ impl Eviction {
             awaits_member: self.awaits_member(env),
             prefers_writes,
             keeps_room: false,
-            is_standby: env.shared.is_standby(),
+            is_standby: env.node.is_standby(),
         })
     }
 

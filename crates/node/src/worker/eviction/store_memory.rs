@@ -4,28 +4,28 @@ use crate::partition::Refusal;
 use crate::partition::data_meter::Pool;
 use crate::shared::store_limits::{Verdict, grown_database};
 use crate::worker::env::Env;
-use crate::worker::eviction::Eviction;
+use crate::worker::eviction::LimitEnforcer;
 use crate::worker::eviction::maxmemory::{EVICTING_MAX, evict};
 use crate::worker::fan_out::FanOut;
 use crate::worker::queues::Queues;
 use commands::{Args, Command, Run};
 use std::time::Duration;
 
-impl Eviction {
+impl LimitEnforcer {
     /// Evicts a batch from every store that is above its limit, and starts a round if one is needed.
     #[inline(never)]
     pub(crate) fn keep_store_limits(&mut self, env: &Env, queues: &mut Queues) {
         self.is_evicting_stores = false;
-        for db in env.shared.tight_stores().iter() {
-            if env.shared.compress_store(db, env.now) {
+        for db in env.memory.store_limits.tight_stores().iter() {
+            if env.memory.compression.compress_store(db, env.now) {
                 self.is_evicting_stores = true;
-            } else if let Verdict::Evict(bytes) = env.shared.store_verdict(db) {
+            } else if let Verdict::Evict(bytes) = env.memory.store_limits.verdict(db) {
                 let (_, count) = evict(env, queues, (Pool::Store(db), bytes), Duration::ZERO);
-                self.is_evicting_stores |= count > 0 && env.shared.store_verdict(db) != Verdict::Go;
+                self.is_evicting_stores |= count > 0 && env.memory.store_limits.verdict(db) != Verdict::Go;
             }
         }
         if env.routing.has_partners()
-            && let Some(report) = env.shared.begin_usage_round(env.now)
+            && let Some(report) = env.memory.store_limits.begin_usage_round(&env.memory.compression, env.now)
         {
             queues.fan_outs.push(FanOut::of_usage(env, &report));
         }
@@ -47,17 +47,17 @@ pub(crate) fn admit_to_store(
         return Ok(None);
     };
     let mut is_shrinking = false;
-    if env.shared.is_store_tight(grown) {
-        env.shared.count_exactly();
-        is_shrinking = env.shared.compress_store(grown, env.now);
+    if env.memory.store_limits.is_tight(grown) {
+        env.memory.usage.count_exactly();
+        is_shrinking = env.memory.compression.compress_store(grown, env.now);
     }
-    match env.shared.store_verdict(grown) {
-        Verdict::Go if !env.shared.store_limits.exceeds_store(grown, args.tail(1)) => return Ok(None),
+    match env.memory.store_limits.verdict(grown) {
+        Verdict::Go if !env.memory.store_limits.exceeds_store(grown, args.tail(1)) => return Ok(None),
         Verdict::Wait => return Err(Refusal::NotNow),
         Verdict::Evict(bytes) if !is_shrinking => {
             evict(env, queues, (Pool::Store(grown), bytes), EVICTING_MAX);
         }
         Verdict::Go | Verdict::Evict(_) | Verdict::Full => {}
     }
-    Ok(env.shared.store_refusal(command, args, db))
+    Ok(env.memory.store_limits.refusal(command, args, db))
 }

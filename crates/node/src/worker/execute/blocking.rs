@@ -89,7 +89,7 @@ impl LocalRunner<'_> {
             return;
         }
         let me = self.env.index;
-        let workers = self.env.shared.config.workers;
+        let workers = self.env.node.config.workers;
         let mut woken = Vec::new();
         let mut any = false;
         for handle in self.env.partition_locks.iter().skip(me).step_by(workers) {

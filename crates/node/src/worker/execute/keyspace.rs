@@ -93,7 +93,7 @@ impl LocalRunner<'_> {
                     }
                 };
                 if done.wrote {
-                    executor.shared.eviction.note_reclaimable(route.partition);
+                    executor.shared.memory.eviction.note_reclaimable(route.partition);
                 }
                 total.lease_lost |= done.lease_lost;
                 total.wrote |= done.wrote;

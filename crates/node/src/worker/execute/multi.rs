@@ -29,7 +29,7 @@ struct ScriptRights<'a> {
 impl LocalRunner<'_> {
     /// Makes room in the stores that the commands add to; the error if one is full.
     fn admit_to_stores(&mut self, plan: &WirePlan<'_>) -> Result<Option<String>, Refusal> {
-        for queued in plan.commands.iter().take_while(|_| self.env.shared.store_limits.exist()) {
+        for queued in plan.commands.iter().take_while(|_| self.env.memory.store_limits.exist()) {
             if let Ok(command) = queued.command
                 && let Some(error) =
                     admit_to_store(self.env, self.queues, command, Args::new(queued.argv), queued.db)?
@@ -55,7 +55,7 @@ impl LocalRunner<'_> {
         // The client's node has checked only its own memory.
         if matches!(reply_to.owner, Owner::Link(_))
             && plan.needs_room()
-            && self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
+            && self.enforcer.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
         {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
@@ -69,7 +69,7 @@ impl LocalRunner<'_> {
         let caller = caller.map(|caller| self.scripts.read_caller(self.env, caller));
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts
-            && self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition));
+            && self.enforcer.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition));
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         // A message may have to wait for the replicas, which takes a transaction.
         let is_undoable = has_scripts || plan.has_messages() || plan.reads_clock();
@@ -89,7 +89,7 @@ impl LocalRunner<'_> {
                 // A script may come to need other partitions.
                 let is_settled = !has_scripts && reached.all().iter().all(|(_, state)| state.is_settled());
                 // Each begins when the one before it has ended.
-                let mut started = executor.shared.clock.mono();
+                let mut started = executor.shared.node.clock.mono();
                 let mut keys = Vec::new();
                 for command in &plan.commands {
                     let scripts = ScriptRights { caller: caller.as_ref(), is_full };

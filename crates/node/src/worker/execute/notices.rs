@@ -30,7 +30,7 @@ impl LocalRunner<'_> {
             Notice::EventsWanted { letters, set_at } => take_wanted_events(self.env, letters, *set_at),
             Notice::Executed { command, nanos, is_whole } => {
                 if let Some(command) = row_of(command.as_bytes()) {
-                    self.env.shared.stats.of(self.env.index).ran_for_peer(
+                    self.env.node.stats.of(self.env.index).ran_for_peer(
                         command.index(),
                         u64::from(*is_whole),
                         *nanos,
@@ -46,7 +46,7 @@ impl LocalRunner<'_> {
 
     /// One worker orders the events of all nodes, whichever workers have their links.
     fn pass_to_publisher(&self, notice: Notice) {
-        self.env.shared.post(PUBLISHER, Mail::Events(Box::new(notice)));
+        self.env.node.post(PUBLISHER, Mail::Events(Box::new(notice)));
     }
 
     /// Delivers messages published on another node.
@@ -68,7 +68,7 @@ impl LocalRunner<'_> {
 
 /// Applies another node's event setting. Of concurrent settings, the later one wins on every node.
 fn take_wanted_events(env: &Env, letters: &[u8], set_at: Option<u64>) {
-    let (mut asked_at, ours) = (env.shared.events.configured_at.lock(), env.shared.platform.limits().events);
+    let (mut asked_at, ours) = (env.node.events.configured_at.lock(), env.node.platform.limits().events);
     if set_at.is_none() && (ours.is_on() || *asked_at > 0) {
         return;
     }
@@ -78,7 +78,7 @@ fn take_wanted_events(env: &Env, letters: &[u8], set_at: Option<u64>) {
         }
         *asked_at = at;
     }
-    if env.shared.platform.config_set(&[(DIRECTIVE, letters)]).is_err() {
+    if env.node.platform.config_set(&[(DIRECTIVE, letters)]).is_err() {
         tracing::warn!("another node wants keyspace events that this one does not know");
     }
     env.shared.reload_limits();

@@ -34,7 +34,7 @@ impl<'w> ReplicaReader<'w> {
     #[inline]
     pub(crate) fn admits(&mut self, state: &mut State, db: u8, key: &[u8], location: &KeyLocation) -> bool {
         let Env { shared, routing, wall, .. } = self.env;
-        let now = *self.now.get_or_insert_with(|| shared.clock.mono());
+        let now = *self.now.get_or_insert_with(|| shared.node.clock.mono());
         let is_admitted = key.len() <= KEY_BYTES_MAX
             && state.is_readable(db, key, location.locator, now, *wall)
             && (routing.layout().is_original()
@@ -42,7 +42,7 @@ impl<'w> ReplicaReader<'w> {
         if state.read_lease.asks(is_admitted, now)
             && let Some(primary) = routing.followed(location.partition)
         {
-            let until = shared.lease.until().min(now + READ_LEASE);
+            let until = shared.node.lease.until().min(now + READ_LEASE);
             let ask = Ask { partition: location.partition, epoch: state.epoch, until };
             self.unsent.entry(primary).or_default().asks.push(ask);
         }

@@ -36,7 +36,7 @@ impl LocalRunner<'_> {
             locations: meta.locations,
             caller: caller.as_ref(),
             is_full: self
-                .eviction
+                .enforcer
                 .is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition)),
         };
         // Without keys it was sent to any partition, which it may not need.

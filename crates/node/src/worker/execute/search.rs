@@ -2,7 +2,7 @@
 
 use super::LocalRunner;
 use crate::execute::Executed;
-use crate::execute::search::{Search, SearchJob, Status};
+use crate::execute::search::{Search, SearchJob, Status, result_bytes_max};
 use crate::partition::Refusal;
 use crate::wire::Route;
 use crate::wire::search::{Phase, SearchShare};
@@ -48,7 +48,7 @@ impl LocalRunner<'_> {
             let mut job = SearchJob::new(
                 search,
                 self.env.now,
-                self.env.shared.config.forward_timeout.mul_f64(TIME_SHARE),
+                self.env.node.config.forward_timeout.mul_f64(TIME_SHARE),
             );
             job.advance(self.env.now);
             self.queues.searches.keep(reply_to, job);
@@ -84,7 +84,8 @@ impl LocalRunner<'_> {
         let mut sums = (!statistics.is_empty()).then(Partial::default);
         sums.iter_mut().try_for_each(|sums| sums.add(statistics)).ok_or(MALFORMED)?;
         Ok(Search {
-            shared: Arc::clone(&self.env.shared),
+            clock: self.env.node.clock.clone(),
+            bytes_max: result_bytes_max(&self.env.memory.usage),
             locks: Arc::clone(&self.env.partition_locks),
             routes: routes.to_vec(),
             phase,

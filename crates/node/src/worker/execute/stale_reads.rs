@@ -47,7 +47,7 @@ impl LocalRunner<'_> {
 
 /// Whether to fail a returned request at once: without a quorum only stale reads can succeed.
 pub(crate) fn needs_quorum(env: &Env, request: &Request) -> bool {
-    if !env.shared.serving.is_cut_off() {
+    if !env.node.serving.is_cut_off() {
         return false;
     }
     let is_read = request.command().is_some_and(only_reads);

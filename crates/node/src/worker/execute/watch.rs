@@ -53,7 +53,7 @@ impl LocalRunner<'_> {
         let handle = env.partition_locks.get(route.partition).ok_or(Refusal::Behind)?;
         let mut state = handle.state.lock();
         state.check_primary(route.primary_epoch)?;
-        check_available(state.is_handing_over, env.shared.may_serve(env.now))?;
+        check_available(state.is_handing_over, env.node.may_serve(env.now))?;
         let hash = state.store.hash(key);
         state
             .branches

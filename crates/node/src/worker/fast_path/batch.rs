@@ -121,7 +121,7 @@ impl FastPath<'_> {
         let commands = Commands { batch, input, steps: batch.several(steps.clone()) };
         connection.sent = self.run_batch(conn_id, connection, commands, &mut out, &mut replies);
         let ran = replies.len;
-        if ran > 0 && !self.env.shared.may_still_serve(self.env.now) {
+        if ran > 0 && !self.env.node.may_still_serve(self.env.now) {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
         if std::mem::take(&mut replies.ends_large) {
@@ -158,8 +158,8 @@ impl FastPath<'_> {
             tally.add(step.command, false);
             ran += 1;
         }
-        let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
-        tally.record(self.env.shared.stats.of(self.env.index), (self.env.now.0 - started.0) / ran as u64);
+        let started = std::mem::replace(&mut self.env.now, self.env.node.clock.mono());
+        tally.record(self.env.node.stats.of(self.env.index), (self.env.now.0 - started.0) / ran as u64);
         self.end_batch(
             connection,
             batch,
@@ -180,7 +180,7 @@ impl FastPath<'_> {
         replies: &mut Replies,
     ) -> Pending {
         let Commands { batch, input, mut steps } = commands;
-        let stats = self.env.shared.stats.of(self.env.index);
+        let stats = self.env.node.stats.of(self.env.index);
         let mut tally = Tally::default();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = knows_cluster(self.env, conn_id, connection);
@@ -271,7 +271,7 @@ impl FastPath<'_> {
             stats.add(Counter::Forwarded, forwarder.sent);
         }
         if replies.len > 0 {
-            let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
+            let started = std::mem::replace(&mut self.env.now, self.env.node.clock.mono());
             tally.record(stats, (self.env.now.0 - started.0) / replies.len as u64);
             stats.looked_up(db, lookups);
         }
@@ -297,14 +297,14 @@ impl<'w> BatchRunner<'w> {
             client,
             version,
             lookups: LookupCounts::default(),
-            tells_expiry: env.shared.events.enabled().is_on(),
+            tells_expiry: env.node.events.enabled().is_on(),
             env,
             commit: CommitContext {
                 reply_to,
                 to_come,
                 to_replicate,
                 now: env.now,
-                wait_for_in_sync: env.shared.config.wait_for_in_sync,
+                wait_for_in_sync: env.node.config.wait_for_in_sync,
                 garbage: SmallVec::new(),
                 wall: env.wall,
                 woken: Vec::new(),
@@ -316,7 +316,7 @@ impl<'w> BatchRunner<'w> {
     #[inline(always)]
     pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
         drop(self.lock);
-        self.commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
+        self.commit.garbage.into_iter().for_each(|garbage| self.shared.node.free(garbage));
         (self.lookups, self.commit.woken)
     }
 
@@ -379,7 +379,9 @@ impl<'w> BatchRunner<'w> {
                 return None;
             }
             let value = value()?;
-            if self.shared.store_limits.exist() && !self.shared.store_has_room(self.client.db, &[value]) {
+            if self.shared.memory.store_limits.exist()
+                && !self.shared.memory.store_limits.has_room(self.client.db, &[value])
+            {
                 return None;
             }
             let access = &mut access(location.partition, state, false);
@@ -405,10 +407,10 @@ impl<'w> BatchRunner<'w> {
         let Client { db, touch, now } = self.client;
         if is_due(state, self.client, args.at(1), location)
             || self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
-            || self.shared.topology.is_too_new(command, args)
-            || self.shared.store_limits.exist()
+            || self.shared.node.topology.is_too_new(command, args)
+            || self.shared.memory.store_limits.exist()
                 && grown_database(command, args, db)
-                    .is_some_and(|db| !self.shared.store_has_room(db, args.tail(1)))
+                    .is_some_and(|db| !self.shared.memory.store_limits.has_room(db, args.tail(1)))
         {
             return None;
         }
@@ -473,7 +475,7 @@ impl<'w> BatchRunner<'w> {
         let argv = batch.few_args(step, input, &mut room)?;
         let command = step.command?;
         let args = Args::new(argv);
-        if self.shared.topology.is_too_new(command, args) || command.may_block(args) {
+        if self.shared.node.topology.is_too_new(command, args) || command.may_block(args) {
             return None;
         }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };

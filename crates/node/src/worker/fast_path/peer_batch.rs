@@ -118,7 +118,7 @@ impl FastPath<'_> {
     ) {
         let Some(first) = requests.first() else { return };
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
-        let stats = self.env.shared.stats.of(self.env.index);
+        let stats = self.env.node.stats.of(self.env.index);
         let mut tally = Tally::default();
         let client = Client { db: first.db, touch: first.touch, now: self.env.wall };
         let mut runner = BatchRunner::new(
@@ -163,7 +163,7 @@ impl FastPath<'_> {
         let (lookups, woken) = runner.finish();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
-            let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
+            let started = std::mem::replace(&mut self.env.now, self.env.node.clock.mono());
             let nanos = self.env.now.0 - started.0;
             tally.record_for_peer(stats, nanos / replies.len() as u64);
             stats.looked_up(db, lookups);
@@ -208,11 +208,10 @@ impl FastPath<'_> {
         requests: &[SingleKeyRequest<'_>],
         locations: &[KeyLocation],
     ) -> usize {
-        let may_serve = self.env.shared.may_serve(self.env.now);
+        let may_serve = self.env.node.may_serve(self.env.now);
         // When memory is full, the general path refuses the requests that need it.
-        let may_serve = may_serve
-            && self.env.shared.shortcuts.are_open()
-            && self.eviction.has_room(self.env, self.queues);
+        let may_serve =
+            may_serve && self.env.node.shortcuts.are_open() && self.enforcer.has_room(self.env, self.queues);
         let link = self.peers.link_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
         });
@@ -223,7 +222,7 @@ impl FastPath<'_> {
         let mut out = std::mem::take(&mut link.scratch);
         let mut replies: SmallVec<[(usize, CommandResult); FRAMES_MAX]> = SmallVec::new();
         self.run_peer_batch(link_id, requests, locations, &mut out, &mut replies);
-        if !replies.is_empty() && !self.env.shared.may_still_serve(self.env.now) {
+        if !replies.is_empty() && !self.env.node.may_still_serve(self.env.now) {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
         }
         let whole_bytes_max = whole_bytes_max(self.env);
@@ -268,7 +267,7 @@ impl FastPath<'_> {
         key: SlabId,
         messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
     ) {
-        let room = self.eviction.copy_room(self.env, self.queues);
+        let room = self.enforcer.copy_room(self.env, self.queues);
         let mut has_declined = false;
         let Some(link) = self.peers.link_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
@@ -286,7 +285,7 @@ impl FastPath<'_> {
             let mut answer = state.follow(message, self.env.wall);
             state.count_data();
             if let Some(Message::Position { stopping, .. }) = &mut answer {
-                *stopping = self.env.shared.serving.is_stopping();
+                *stopping = self.env.node.serving.is_stopping();
             }
             if let (Some(room), Some(assignment)) = (room, self.env.routing.map.assignment(partition))
                 && assignment.role_of(self.env.routing.me) != Role::InSync
@@ -294,7 +293,7 @@ impl FastPath<'_> {
                     assignment,
                     state,
                     answer.as_ref(),
-                    self.env.shared.memory_kept(),
+                    self.env.memory.usage.kept_bytes(),
                     self.env.wall,
                 )
             {
@@ -314,10 +313,10 @@ impl FastPath<'_> {
             }
         }
         drop(lock);
-        garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
+        garbage.into_iter().for_each(|garbage| self.env.node.free(garbage));
         deferred.into_iter().for_each(|answer| self.env.shared.hold_answer(answer));
         if let Some(room) = room.filter(|_| has_declined) {
-            self.eviction.warn_of_declined_copies(self.env, room);
+            self.enforcer.warn_of_declined_copies(self.env, room);
         }
     }
 }

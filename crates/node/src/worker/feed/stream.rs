@@ -80,7 +80,7 @@ pub(super) fn write_for_standby(
             out.clear();
         }
     }
-    let age_ms = env.shared.present_cut().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
+    let age_ms = env.shared.cuts.present().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
     encode_command(
         out,
         &["REPLCONF", "CUT", &cut.to_string(), &env.wall.0.saturating_sub(age_ms).to_string()],

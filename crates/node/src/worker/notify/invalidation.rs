@@ -189,7 +189,7 @@ impl Notifier<'_> {
         if self.notify.trackers.clients.is_empty() {
             return;
         }
-        let has_lease = self.env.shared.may_serve(self.env.now);
+        let has_lease = self.env.node.may_serve(self.env.now);
         let had_lease = std::mem::replace(&mut self.notify.trackers.had_lease, has_lease);
         if had_lease != has_lease && (had_lease || self.env.limits.stale_reads) {
             self.empty_all();
@@ -226,7 +226,7 @@ impl Notifier<'_> {
                     self.take_changes(listener.link, &changes);
                 } else {
                     let mail = Mail::Changes(listener.link, Arc::clone(&changes));
-                    self.env.shared.post(usize::from(listener.worker), mail);
+                    self.env.node.post(usize::from(listener.worker), mail);
                 }
             }
         }

@@ -90,7 +90,7 @@ pub(crate) fn prefetch_records(env: &Env, messages: &[(PartitionId, Message<'_>)
                 && let Some(key) = effect.key().filter(|_| places.len() < PREFETCH_KEYS_MAX)
             {
                 let db = effect.db();
-                let locator = env.shared.hash(key).into();
+                let locator = env.node.hash(key).into();
                 places.push(KeyLocation { db, partition: *partition, locator, here: true });
             }
         }

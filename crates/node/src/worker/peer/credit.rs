@@ -23,7 +23,7 @@ impl PeerLinks {
     fn report_usage(&mut self, env: &Env, key: SlabId) {
         // On a full link it would overtake records.
         if let Some(link) = self.link_mut(key).filter(|link| link.outbox.starved.is_empty())
-            && let Some((bytes, victims)) = env.shared.credits.usage_at(link.peer.node)
+            && let Some((bytes, victims)) = env.memory.credits.usage_at(link.peer.node)
         {
             let victims = (env.routing.map.feature_level() >= FeatureLevel::V0_2).then_some(victims);
             Message::Uses { bytes, victims }.encode(&mut link.output);
@@ -36,7 +36,7 @@ impl PeerLinks {
         for key in self.links.keys() {
             if let Some(link) = self
                 .link_mut(key)
-                .filter(|it| !it.peer.outbound && env.shared.credits.is_asked_by(it.peer.node))
+                .filter(|it| !it.peer.outbound && env.memory.credits.is_asked_by(it.peer.node))
             {
                 Message::HasGrown.encode(&mut link.output);
                 self.queue_link_flush(queues, key);
@@ -60,27 +60,28 @@ impl PeerLinks {
         let Some(link) = self.link_mut(link_id) else { return };
         match message {
             Message::Uses { bytes, victims } => env
-                .shared
-                .grant_credit(link.peer.node, bytes, victims, env.limits.memory_bytes_max, env.now)
+                .memory
+                .credits
+                .grant(link.peer.node, bytes, victims, env.limits.memory_bytes_max, env.now)
                 .encode(&mut link.output),
             Message::MayUse { evict_above, refuse_above } => {
-                env.shared.take_credit(link.peer.node, evict_above, refuse_above.unwrap_or(u64::MAX));
+                env.memory.credits.take(link.peer.node, evict_above, refuse_above.unwrap_or(u64::MAX));
             }
             Message::HasGrown => {
                 // The last survey may have come before the first keys.
-                if env.shared.eviction.evicts()
+                if env.memory.eviction.evicts()
                     && env
-                        .shared
+                        .memory
                         .credits
                         .usage_at(link.peer.node)
                         .is_some_and(|(_, victims)| victims.bytes == 0)
                 {
-                    env.shared.survey_victims(&env.routing, &env.limits, env.now);
+                    env.memory.credits.survey_victims(&env.routing, &env.limits, env.now);
                 }
                 self.report_usage(env, link_id);
             }
             Message::WantsToStop => {
-                (0..env.shared.config.workers).for_each(|worker| env.shared.post(worker, Mail::TakeCopies));
+                (0..env.node.config.workers).for_each(|worker| env.node.post(worker, Mail::TakeCopies));
             }
         }
     }

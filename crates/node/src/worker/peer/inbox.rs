@@ -69,7 +69,7 @@ impl PeerLinks {
         let waker = || env.waker(move || Mail::Admit(link_id));
         let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
         let reservation =
-            is_large.then(|| env.shared.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
+            is_large.then(|| env.memory.usage.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
         match (reservation.flatten(), self.links.get_mut(link_id)) {
             (Some(reservation), Some(link)) => {
                 link.inbox.admission = Some(Admission { id, reservation, granted_at: None });

@@ -52,7 +52,7 @@ impl PeerLinks {
 /// stops cleanly has handed its partitions over.
 pub(crate) fn report_lost_events(env: &Env, before: &Routing) {
     // With `redirect`, subscribers get the events of their own node only.
-    if env.index != 0 || !env.shared.events.enabled().is_on() || env.limits.redirects {
+    if env.index != 0 || !env.node.events.enabled().is_on() || env.limits.redirects {
         return;
     }
     let primaries = before.map.iter().filter_map(|(_, assignment)| before.map.member(assignment.primary?));

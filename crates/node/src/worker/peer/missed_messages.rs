@@ -116,5 +116,5 @@ pub(super) fn disconnect_subscribers(env: &Env, mut subscribers: Vec<Subscriber>
             "subscribers may have missed messages of another node: disconnected"
         );
     }
-    subscribers.into_iter().for_each(|it| env.shared.post(usize::from(it.worker), Mail::Kill(it.connection)));
+    subscribers.into_iter().for_each(|it| env.node.post(usize::from(it.worker), Mail::Kill(it.connection)));
 }

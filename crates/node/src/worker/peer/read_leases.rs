@@ -21,7 +21,7 @@ impl PeerLinks {
     /// Sends this node's settings on the links that do not have them.
     pub(crate) fn send_settings(&mut self, env: &Env, queues: &mut Queues) {
         let settings = Settings {
-            waits_for_in_sync: env.shared.config.wait_for_in_sync,
+            waits_for_in_sync: env.node.config.wait_for_in_sync,
             has_strict_pipelines: env.limits.has_strict_pipelines,
         };
         for key in self.links.keys() {
@@ -102,7 +102,7 @@ impl PeerLinks {
 fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
     let mut state =
         env.partition_locks.get(ask.partition).filter(|_| allows_replica_reads(env))?.state.lock();
-    let now = env.shared.clock.mono();
+    let now = env.node.clock.mono();
     let map = &env.routing.map;
     let assignment = env.routing.map.assignment(ask.partition)?;
     // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
@@ -110,7 +110,7 @@ fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
         || assignment
             .replicas()
             .any(|node| !map.may_hold(node) || map.draining.contains(&node) || map.has_full_disk(node));
-    if !env.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
+    if !env.node.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
         return None;
     }
     let waits = |node| env.shared.read_leases.waits_for_in_sync(map, node);
@@ -124,7 +124,7 @@ fn count_reads(env: &Env, mut encoded: &[u8]) -> Result<(), Malformed> {
         let mut places: SmallVec<[KeyLocation; PREFETCHED_MAX]> = SmallVec::new();
         while !encoded.is_empty() && reads.len() < PREFETCHED_MAX {
             let read @ Read { db, partition, key, is_hit } = Read::decode(&mut encoded)?;
-            places.push(KeyLocation { db, partition, locator: env.shared.hash(key).into(), here: is_hit });
+            places.push(KeyLocation { db, partition, locator: env.node.hash(key).into(), here: is_hit });
             reads.push(read);
         }
         if places.len() > 1 {

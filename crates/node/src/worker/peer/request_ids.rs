@@ -167,5 +167,5 @@ impl PeerLinks {
 /// Whether forwarded writes get ids.
 #[inline]
 pub(crate) fn is_exactly_once(env: &Env) -> bool {
-    env.shared.config.wait_for_in_sync && env.routing.map.feature_level() >= FeatureLevel::V0_2
+    env.node.config.wait_for_in_sync && env.routing.map.feature_level() >= FeatureLevel::V0_2
 }

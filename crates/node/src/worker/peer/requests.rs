@@ -75,10 +75,10 @@ impl PeerLinks {
         if env.now < self.working_at {
             return;
         }
-        self.working_at = env.now + env.shared.config.forward_timeout / WORKING_SHARE;
+        self.working_at = env.now + env.node.config.forward_timeout / WORKING_SHARE;
         let part_sent_at = Mono(env.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
         let is_replicating = part_sent_at.0 > 0
-            && env.now.since(part_sent_at) < env.shared.config.forward_timeout / WORKING_SHARE;
+            && env.now.since(part_sent_at) < env.node.config.forward_timeout / WORKING_SHARE;
         let blocked = deferred.iter().filter(|deferred| deferred.blocker.is_some());
         let blocked: HashSet<(Owner, u32)> = blocked
             .map(|deferred| (deferred.reply_to.owner, self.client_on_link(deferred.reply_to)))

@@ -105,7 +105,7 @@ impl PeerLinks {
             Message::Ping(sent_at) => Message::Pong(sent_at).encode(&mut link.output),
             Message::Pong(sent_at) => {
                 link.is_probed = false;
-                env.shared.note_round_trip(env.now.0.saturating_sub(sent_at.0));
+                env.node.note_round_trip(env.now.0.saturating_sub(sent_at.0));
                 if observer.stalls.within(sent_at, env.now) == 0 {
                     env.shared
                         .telemetry

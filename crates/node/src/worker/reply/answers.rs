@@ -68,7 +68,11 @@ pub(super) fn take_answers(
         },
         AfterQuery::Usage => {
             let reports = answers.replies.iter().filter_map(|(_, value)| value.as_bytes());
-            worker.env.shared.end_usage_round(reports, !answers.silent.is_empty());
+            worker.env.memory.store_limits.end_usage_round(
+                &worker.env.memory.compression,
+                reports,
+                !answers.silent.is_empty(),
+            );
         }
         AfterQuery::Pause { requested_at } => end_pause_round(worker, requested_at, &answers),
         AfterQuery::Wait(reply_to) => {

@@ -18,7 +18,7 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
     let peers = &mut worker.peers;
     // The others have timed out, or their answers have come after all.
     peers.ids.in_doubt.retain(|_, doubt| peers.forwards.get(doubt.forward).is_some());
-    if worker.env.shared.serving.is_cut_off() {
+    if worker.env.node.serving.is_cut_off() {
         for doubt in std::mem::take(&mut peers.ids.in_doubt).into_values() {
             if let Some(forward) = worker.peers.take_forward(doubt.forward) {
                 handle_lost(worker, forward, true);
@@ -69,7 +69,7 @@ pub(crate) fn resolve_doubts(worker: &mut Worker, asked: &[u64], responses: &[Ve
         found.extend(Completion::all_in(encoded));
     }
     found.sort_by_key(|it| (it.id.sequence, it.attempt));
-    let now = worker.env.shared.clock.mono();
+    let now = worker.env.node.clock.mono();
     for sequence in asked {
         let Some(key) = worker.peers.ids.in_doubt.get(sequence).map(|it| it.forward) else { continue };
         let Some(&Forward { tracking: Tracking::Own { sent_at, .. }, .. }) = worker.peers.forwards.get(key)

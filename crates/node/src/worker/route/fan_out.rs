@@ -112,7 +112,7 @@ pub(crate) fn advance_query(worker: &mut Worker, key: SlabId) {
     };
     let is_abandoned = matches!(**after, AfterQuery::Wait(client) if !worker.clients.is_waiting(client));
     // A node that returns, and asks for pauses, is about to get its links and its lease.
-    let is_cut_off = worker.env.shared.serving.is_cut_off() && !matches!(**after, AfterQuery::Pause { .. });
+    let is_cut_off = worker.env.node.serving.is_cut_off() && !matches!(**after, AfterQuery::Pause { .. });
     if is_abandoned || worker.env.now >= repeat.until {
         return worker.queues.ended_fan_outs.push(key);
     }
@@ -158,9 +158,9 @@ fn serve_own_part(worker: &mut Worker, message: &Message, reply_to: ReplyTo, dea
                 );
             }
         }
-        Message::Pull(pull) => reply = worker.env.shared.serve_pull(pull),
+        Message::Pull(pull) => reply = worker.env.shared.followers.serve_pull(pull),
         Message::Backup { order, checkpoint } => {
-            reply = worker.env.shared.serve_backup(*order, *checkpoint, worker.env.now);
+            reply = worker.env.shared.backups.serve(*order, *checkpoint, worker.env.now);
         }
         _ => unreachable!("other messages are no parts for a node"),
     }

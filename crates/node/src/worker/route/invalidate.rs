@@ -45,7 +45,7 @@ pub(super) fn begin_invalidation(
         return None;
     }
     if worker.env.limits.replicas_min > 0
-        || worker.env.shared.shortcuts.cannot_persist()
+        || worker.env.node.shortcuts.cannot_persist()
         || worker.env.routing.map.has_full_disks()
     {
         // Only a transaction can be refused as a whole.
@@ -112,7 +112,7 @@ pub(crate) fn invalidation_answered(
             .peers
             .ids
             .lost_pass_at
-            .is_some_and(|at| at + worker.env.shared.config.forward_timeout >= state.deadline);
+            .is_some_and(|at| at + worker.env.node.config.forward_timeout >= state.deadline);
         let has_begun =
             !progress.is_search && (progress != Progress::default() || is_half_done(parts) || has_lost_pass);
         let error = if has_begun { IN_DOUBT } else { error };

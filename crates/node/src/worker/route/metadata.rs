@@ -78,9 +78,9 @@ pub(super) fn attempt_agreed(
     let answer = Box::new(move |outcome| {
         let agreed = (subject, expected + 1);
         let answered = Answered { outcome, agreed, request, reply_to, deadline, reply: bytes, awaited };
-        shared.post(index, Mail::Agreed(Box::new(answered)));
+        shared.node.post(index, Mail::Agreed(Box::new(answered)));
     });
-    worker.env.shared.platform.propose(command_of(&plan.change, expected), answer);
+    worker.env.node.platform.propose(command_of(&plan.change, expected), answer);
     Some(Outcome::Deferred)
 }
 
@@ -141,7 +141,7 @@ fn version_of(env: &Env, subject: Subject) -> u64 {
     match subject {
         Subject::Users => env.shared.users.version(),
         Subject::Libraries => env.shared.libraries.version(),
-        Subject::Site => env.shared.map().site.version,
+        Subject::Site => env.node.map().site.version,
         Subject::Stores => env.shared.store_progress.obeyed(),
     }
 }

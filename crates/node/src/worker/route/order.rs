@@ -172,7 +172,7 @@ pub(crate) fn must_wait(
         || (connection.deferred > 0
             && connection.grouping != Grouping::Merging
             && !transactions.may_extend_group(conn_id, connection))
-        || connection.is_saturated(env.is_pressed)
+        || connection.is_saturated(env.is_over_budget)
         || (connection.in_flight > 0 && connection.in_flight_version != peers.order_version(env))
 }
 

@@ -63,12 +63,13 @@ pub(crate) fn end_pause_round(worker: &mut Worker, requested_at: Mono, answers: 
     }
     // A node that reaches no other lets its commands go on to their errors.
     let unknown_since = shared.clients.pauses.lock().unknown_since();
-    let is_overdue = unknown_since.is_some_and(|it| worker.env.now >= it.at + shared.config.forward_timeout);
+    let is_overdue =
+        unknown_since.is_some_and(|it| worker.env.now >= it.at + shared.node.config.forward_timeout);
     let is_answered = !answers.replies.is_empty() || answers.silent.is_empty();
     let reports = answers.replies.iter().map(|(_, report)| report);
     shared.take_pause_reports(
         reports,
         requested_at,
-        is_answered || is_overdue || shared.serving.is_cut_off(),
+        is_answered || is_overdue || shared.node.serving.is_cut_off(),
     );
 }

@@ -21,11 +21,11 @@ pub(super) fn serve_at_once(
     let Worker { env, queues, peers, deferred, .. } = worker;
     match message {
         Message::Pull(pull) => {
-            peers.send_reply(env, queues, link_id, reply_to.slot, env.shared.serve_pull(pull));
+            peers.send_reply(env, queues, link_id, reply_to.slot, env.shared.followers.serve_pull(pull));
         }
         Message::Query(query) => serve_query(worker, query, reply_to),
         Message::Backup { order, checkpoint } => {
-            let reply = env.shared.serve_backup(*order, *checkpoint, env.now);
+            let reply = env.shared.backups.serve(*order, *checkpoint, env.now);
             peers.send_reply(env, queues, link_id, reply_to.slot, reply);
         }
         Message::Cancel { id, .. } if peers.take_cancel(env, queues, deferred, link_id, *id) => {

@@ -35,10 +35,12 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
         Query::KeyCounts => shared.count_keys().encode(&mut reply),
         Query::Confirmed => shared.confirmed_so_far().encode(&mut reply),
         Query::Pause => shared.clients.pauses.lock().report(worker.env.now).encode(&mut reply),
-        Query::StoreUsage { report } => match shared.exchange_usage(report) {
-            Some(own) => reply.bulk(&own),
-            None => reply.error(UNKNOWN),
-        },
+        Query::StoreUsage { report } => {
+            match shared.memory.store_limits.exchange_usage(&shared.memory.compression, report) {
+                Some(own) => reply.bulk(&own),
+                None => reply.error(UNKNOWN),
+            }
+        }
         Query::StoreFigures { db } => reply.bulk(&shared.count_store(*db)),
         Query::KeepScripts { texts } => {
             shared.scripts.keep_backup(texts);
@@ -77,7 +79,7 @@ fn run_client_subcommand(worker: &mut Worker, arguments: &Argv, reply: &mut Repl
 fn invalidate(worker: &Worker, id: u64, keys: &Invalidation, reply: &mut Reply<'_>) {
     let place = worker.env.shared.clients.records.lock().get(&id).map(|it| (it.worker, it.connection));
     if let Some((index, connection)) = place {
-        worker.env.shared.post(usize::from(index), Mail::Invalidation(connection, keys.clone()));
+        worker.env.node.post(usize::from(index), Mail::Invalidation(connection, keys.clone()));
     }
     reply.integer(i64::from(place.is_some()));
 }

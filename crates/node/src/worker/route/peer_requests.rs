@@ -156,7 +156,7 @@ fn run_for_peer(
         return Ok(Outcome::Ready);
     };
     let source = Source { entrance: Entrance::Peer, user: None, db };
-    match admit_command(&worker.env, &mut worker.queues, &mut worker.eviction, source, command, args) {
+    match admit_command(&worker.env, &mut worker.queues, &mut worker.enforcer, source, command, args) {
         Ok(()) => {}
         Err(NotAdmitted::Wait) => return Err(Refusal::NotNow),
         Err(NotAdmitted::Rejected { error, .. }) => {
@@ -246,7 +246,7 @@ pub(super) fn retry_for_link(
     mut deferred: Deferred,
 ) -> Option<Deferred> {
     let id = deferred.reply_to.slot;
-    let timeout = worker.env.shared.config.forward_timeout;
+    let timeout = worker.env.node.config.forward_timeout;
     let mut routes = worker.peers.link_mut(link_id)?.deferred_routes.remove(&id)?;
     if deferred.blocker.is_none()
         || worker.peers.report_time(
@@ -272,7 +272,7 @@ pub(super) fn retry_for_link(
             Status::Done,
             crate::partition::key_locks::locked_out(blocker),
         ),
-        _ if is_over || worker.env.shared.serving.is_cut_off() => {
+        _ if is_over || worker.env.node.serving.is_cut_off() => {
             worker.peers.refuse_client(link_id, routes.client);
             worker.peers.refuse_for_link(
                 &worker.env,

@@ -134,7 +134,7 @@ fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool 
     // With redirects, nodes do not exchange the marks that keep events in order.
     !(env.wanted_events().tells_commands() && env.limits.redirects)
         && env.routing.map.feature_level() >= FeatureLevel::V0_2
-        && env.now >= connection.ungrouped_until && !env.is_pressed
+        && env.now >= connection.ungrouped_until && !env.is_over_budget
         && !env.is_configuring
         && env.routing.layout().closed().is_none()
         // These get pushes, which have their places among the replies.

@@ -209,7 +209,7 @@ pub(crate) fn time_out_forwards(worker: &mut Worker) {
         if !forward.is_over(
             worker.env.now,
             link.map_or(Mono(0), |(_, at)| at),
-            worker.env.shared.config.forward_timeout,
+            worker.env.node.config.forward_timeout,
         ) {
             continue;
         }

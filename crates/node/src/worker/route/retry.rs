@@ -130,7 +130,7 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
     };
     *reply_bytes += out.len();
     match outcome {
-        None if worker.env.shared.serving.is_cut_off() => {
+        None if worker.env.node.serving.is_cut_off() => {
             worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
         None if worker.env.is_long_outage()

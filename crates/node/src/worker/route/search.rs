@@ -52,7 +52,7 @@ pub(super) fn attempt_search(
     }
     let (env, stores) = (&worker.env, worker.env.routing.map.stores());
     // Without a lease this node may lack the newest definitions.
-    if env.routing.partitions() == 0 || !env.shared.may_serve(env.now) {
+    if env.routing.partitions() == 0 || !env.node.may_serve(env.now) {
         return None;
     } else if op == SearchOp::List {
         let is_hidden =
@@ -199,7 +199,7 @@ pub(crate) fn search_answered(
             (Some(sum), Phase::KeysToDelete, _) => return delete_keys(worker, state, &sum, reply_to),
             (Some(sum), Phase::Results, Some(parsed)) => {
                 if let Err(why) =
-                    search::reply_found(parsed, sum, result_bytes_max(&worker.env.shared), &mut reply)
+                    search::reply_found(parsed, sum, result_bytes_max(&worker.env.memory.usage), &mut reply)
                 {
                     reply.error(&format!("ERR {why}"));
                 }

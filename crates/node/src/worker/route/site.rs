@@ -47,7 +47,7 @@ pub(crate) fn advance_site(worker: &mut Worker) {
         let routing = std::sync::Arc::clone(&worker.env.routing);
         let version = routing.map.site.version;
         let outcome = routing.site.outcome_of(waiter.awaited).filter(|_| version >= waiter.version);
-        match outcome.or(worker.env.shared.serving.is_cut_off().then_some(Err(CUT_OFF))) {
+        match outcome.or(worker.env.node.serving.is_cut_off().then_some(Err(CUT_OFF))) {
             None => worker.site_waiters.push(waiter),
             Some(Ok(())) => {
                 await_followers(

@@ -21,7 +21,7 @@ pub(super) fn change_stores(
 ) -> Option<Outcome> {
     if worker.env.routing.partitions() == 0
         || worker.env.is_configuring
-        || worker.env.shared.serving.is_cut_off()
+        || worker.env.node.serving.is_cut_off()
     {
         return None;
     }
@@ -35,7 +35,7 @@ pub(super) fn drops_indexes_first(worker: &mut Worker, call: &Invocation<'_>) ->
     let Invocation { command, args, meta, .. } = *call;
     let is_flush = matches!((command.name, command.run), ("flushdb" | "flushall", commands::Run::Partitions { validate, .. }) if validate(args).is_ok());
     // The source of a standby tells it which indexes to have.
-    if !is_flush || meta.scope != crate::wire::Scope::Keys || worker.env.shared.is_standby() {
+    if !is_flush || meta.scope != crate::wire::Scope::Keys || worker.env.node.is_standby() {
         return false;
     }
     let indexes = worker.env.routing.map.stores().indexes().iter();
@@ -73,7 +73,7 @@ pub(crate) fn advance_stores(worker: &mut Worker) {
         worker.stores.report(&worker.env);
         worker.stores.configured.advance(&mut worker.env);
     }
-    worker.env.is_configuring = worker.env.shared.shortcuts.has(Reason::ConfiguringStores);
+    worker.env.is_configuring = worker.env.node.shortcuts.has(Reason::ConfiguringStores);
     // If it has failed, the flush proposes it again until its own time is up.
     worker.stores.for_flush.take_if(|proposal| proposal.advance(&worker.env, true).is_some());
     for (mut proposal, reply_to) in std::mem::take(&mut worker.stores.asked) {

@@ -46,9 +46,9 @@ impl Sender<'_> {
 
     /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
     pub(crate) fn tell_wanted_events(&mut self) {
-        let asked_at = self.env.shared.events.configured_at.lock();
+        let asked_at = self.env.node.events.configured_at.lock();
         // Read the configuration itself: another worker may just have cached the previous value.
-        let letters = self.env.shared.platform.limits().events.letters();
+        let letters = self.env.node.platform.limits().events.letters();
         let notice = Notice::EventsWanted { letters: letters.into_bytes(), set_at: Some(*asked_at) };
         drop(asked_at);
         self.tell_nodes(notice);
@@ -56,7 +56,7 @@ impl Sender<'_> {
 
     /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
-        let events = self.env.shared.events.enabled();
+        let events = self.env.node.events.enabled();
         if events.is_on() {
             let notice = Notice::EventsWanted { letters: events.letters().into_bytes(), set_at: None };
             self.tell(link, Message::Notice(notice));
@@ -65,14 +65,14 @@ impl Sender<'_> {
 
     /// Publishes what has happened since the last turn.
     pub(crate) fn publish_events(&mut self) {
-        let events = self.env.shared.events.enabled();
+        let events = self.env.node.events.enabled();
         if events.is_on() && self.env.index != PUBLISHER {
-            if !self.env.shared.events.unpublished.lock().is_empty() {
+            if !self.env.node.events.unpublished.lock().is_empty() {
                 // The publisher checks for events at the end of its turn.
-                self.env.shared.post(PUBLISHER, Mail::Publish(Vec::new()));
+                self.env.node.post(PUBLISHER, Mail::Publish(Vec::new()));
             }
         } else if events.is_on() {
-            let happened = std::mem::take(&mut *self.env.shared.events.unpublished.lock());
+            let happened = std::mem::take(&mut *self.env.node.events.unpublished.lock());
             happened.into_iter().for_each(|event| self.notify.held_events.push(self.env, event));
             while let Some(event) = self.notify.held_events.pop(self.env) {
                 self.publish_event(&event, events);

@@ -97,7 +97,7 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
     }
     // Wait for the tokens of a pipelined WATCH, and for a newly started process to join its cluster.
     let has_begun =
-        || worker.env.now.since(worker.env.shared.started) < worker.env.shared.config.forward_timeout;
+        || worker.env.now.since(worker.env.shared.started) < worker.env.node.config.forward_timeout;
     if connection.watches_to_come > 0 || (worker.env.routing.partitions() == 0 && has_begun()) {
         return None;
     }

@@ -35,7 +35,7 @@ pub(crate) fn maintain_watches(worker: &mut Worker) {
         let partition = worker.env.routing.layout().partition_of(watched.db, &watched.key);
         let Some(primary) = worker.env.routing.primary(partition) else { continue };
         let renewal =
-            WatchRenewal { partition, db: watched.db, key_hash: worker.env.shared.hash(&watched.key) };
+            WatchRenewal { partition, db: watched.db, key_hash: worker.env.node.hash(&watched.key) };
         by_primary.entry(primary).or_default().insert(renewal);
     }
     for (primary, renewals) in by_primary {
@@ -45,7 +45,7 @@ pub(crate) fn maintain_watches(worker: &mut Worker) {
         }
     }
     for handle in
-        worker.env.partition_locks.iter().skip(worker.env.index).step_by(worker.env.shared.config.workers)
+        worker.env.partition_locks.iter().skip(worker.env.index).step_by(worker.env.node.config.workers)
     {
         // A partition that is busy is swept a second later.
         if let Some(mut state) = handle.state.try_lock() {

@@ -33,7 +33,7 @@ pub(crate) struct Configured {
 
 impl Configured {
     pub(super) fn new(env: &Env) -> Configured {
-        let left = if env.index == 0 { env.shared.platform.stores() } else { Vec::new() };
+        let left = if env.index == 0 { env.node.platform.stores() } else { Vec::new() };
         Configured {
             left: left.into(),
             proposal: None,
@@ -51,12 +51,12 @@ impl Configured {
             self.left.pop_front();
         }
         if (self.left.is_empty() || self.failures >= FAILURES_MAX)
-            && env.shared.shortcuts.set(Reason::ConfiguringStores, false)
+            && env.node.shortcuts.set(Reason::ConfiguringStores, false)
         {
             if !self.left.is_empty() {
                 tracing::warn!("configured stores wait until all partitions are served");
             }
-            env.shared.changed();
+            env.node.changed();
         }
     }
 

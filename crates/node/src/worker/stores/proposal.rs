@@ -82,6 +82,6 @@ impl Proposal {
         let keep = move |outcome| {
             answer.get_or_init(|| outcome);
         };
-        env.shared.platform.propose(command, Box::new(keep));
+        env.node.platform.propose(command, Box::new(keep));
     }
 }

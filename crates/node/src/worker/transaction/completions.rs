@@ -84,7 +84,7 @@ impl TransactionRunner<'_> {
         self.env.shared.senders.note_open(self.env.worker(), &requests, self.env.now);
         if header.is_awaited {
             let open = self.env.shared.senders.open();
-            (0..self.env.shared.config.workers)
+            (0..self.env.node.config.workers)
                 .for_each(|worker| sweep_completions(self.env, worker, &open, 0));
         }
         Some((Vec::new(), 0))

@@ -30,7 +30,7 @@ impl ContendedKeys {
                 && self.0.len() < KEYS_MAX
                 && !self.contains(env, key)
             {
-                self.0.push_back((env.shared.hash(key), env.now + LIFETIME));
+                self.0.push_back((env.node.hash(key), env.now + LIFETIME));
             }
         }
     }
@@ -58,7 +58,7 @@ impl ContendedKeys {
     }
 
     fn contains(&self, env: &Env, key: &[u8]) -> bool {
-        let hash = env.shared.hash(key);
+        let hash = env.node.hash(key);
         self.0.iter().any(|(other, until)| *other == hash && env.now < *until)
     }
 }

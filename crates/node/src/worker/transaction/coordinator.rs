@@ -111,7 +111,7 @@ impl TransactionRunner<'_> {
     pub(crate) fn round_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
-        self.env.now = self.env.shared.clock.mono();
+        self.env.now = self.env.node.clock.mono();
         let responses = self.take_responses(&mut group, responses);
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
@@ -133,7 +133,7 @@ impl TransactionRunner<'_> {
             turn = match turn {
                 // Rounds within this node wait for nothing, and a large value takes many.
                 Turn::Plan
-                    if group.attempt.rounds.commands_in_parts > 0 && self.env.shared.clock.mono() > until =>
+                    if group.attempt.rounds.commands_in_parts > 0 && self.env.node.clock.mono() > until =>
                 {
                     Turn::Wait(Phase::Yielded)
                 }
@@ -333,7 +333,7 @@ impl TransactionRunner<'_> {
             End::Unlocked if !outlasts(unchanged, round_trip) => Turn::Retry(Refused::NeedsLocks),
             End::Continue if !attempt.rounds.uses_time => {
                 // It has only taken locks, so its time can still move behind the wait for them.
-                (attempt.began_at, attempt.began_us) = (self.env.now, self.env.shared.clock.wall_us());
+                (attempt.began_at, attempt.began_us) = (self.env.now, self.env.node.clock.wall_us());
                 Turn::Plan
             }
 
@@ -415,7 +415,7 @@ impl TransactionRunner<'_> {
     fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
         let is_long = patience::is_long(self.env, &group.attempt, group.attempt.before_member);
         let has_run_long = self.env.now.since(group.attempt.began_at)
-            >= self.env.shared.config.forward_timeout / 2
+            >= self.env.node.config.forward_timeout / 2
             && (!group.attempt.script_time.is_zero() || group.attempt.rounds.commands_in_parts > 0);
         if group.attempt.rounds.is_unavailable
             && self.env.is_long_outage()
@@ -529,7 +529,7 @@ impl Transactions {
             began_at: env.now,
             awaits_commit: group.members[0].orders_events && group.writes,
             stores_version: env.routing.map.stores().version(),
-            began_us: env.shared.clock.wall_us(),
+            began_us: env.node.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
             // The event of a miss cannot be taken back, so it needs a commit.
@@ -539,7 +539,7 @@ impl Transactions {
             guesses: self.script_history.guesses_for(env, group),
             ..Attempt::default()
         };
-        if env.shared.serving.is_cut_off() {
+        if env.node.serving.is_cut_off() {
             return Turn::Fail(NO_QUORUM.to_vec());
         }
         if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {

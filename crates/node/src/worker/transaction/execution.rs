@@ -68,7 +68,7 @@ impl TransactionRunner<'_> {
             if matches!(planned, Err(Pause::Round)) {
                 read_ahead(self.env, group, until);
             }
-            self.env.now = self.env.shared.clock.mono();
+            self.env.now = self.env.node.clock.mono();
             if group.attempt.guesses.has_diverged() {
                 let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
                 self.undo_calls(group, base);
@@ -201,17 +201,16 @@ fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
 
 /// Checks memory, and queues the comparison of the watched keys.
 fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
-    let mut statements = member.statements.iter().take_while(|_| env.shared.store_limits.exist());
+    let mut statements = member.statements.iter().take_while(|_| env.memory.store_limits.exist());
     let error = match member.needs_room() && member.is_full {
-        _ if env.shared.shortcuts.concern_site()
+        _ if env.node.shortcuts.concern_site()
             && let Some(error) = member.late_refusal(env) =>
         {
             Some(error.to_owned())
         }
         true => Some(OUT_OF_MEMORY.to_owned()),
-        false => {
-            statements.find_map(|it| env.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db))
-        }
+        false => statements
+            .find_map(|it| env.memory.store_limits.refusal(it.command, Args::new(&it.arguments()), it.db)),
     };
     if let Some(error) = error {
         if member.orders_events {
@@ -243,9 +242,9 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
 
 /// Continues a command, which may now run here on copies of its keys.
 pub(super) fn resume_timed(env: &Env, planner: &mut Planner<'_>, plan: Plan) -> Next {
-    let started = env.shared.clock.mono();
+    let started = env.node.clock.mono();
     let next = planner.resume(plan);
-    planner.rounds.timers.add_own(env.shared.clock.mono().0 - started.0);
+    planner.rounds.timers.add_own(env.node.clock.mono().0 - started.0);
     next
 }
 

@@ -103,7 +103,7 @@ pub(crate) struct Group {
     /// Requests that were cut off; they become a transaction when this one has ended.
     pub(crate) rest: Vec<Member>,
     pub(crate) phase: Phase,
-    /// Creation time, by `Shared::next_age_us`. Retries keep it, so that it eventually becomes the oldest.
+    /// Creation time, by `SharedTransactions::next_age_us`. Retries keep it, so that it eventually becomes the oldest.
     pub(crate) age_us: u64,
     pub(crate) attempt: Attempt,
     /// Reading without locks has failed, or would.

@@ -106,7 +106,7 @@ pub(super) fn lock_named_keys(
             rounds.push_blind(
                 participant,
                 lock,
-                &[&Conflict { partition, key: env.shared.hash(key), db }.to_bytes()],
+                &[&Conflict { partition, key: env.node.hash(key), db }.to_bytes()],
             );
         }
     }

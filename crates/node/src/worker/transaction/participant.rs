@@ -111,7 +111,7 @@ impl TransactionRunner<'_> {
     }
 
     fn is_out_of_memory(&mut self, routes: &Routes) -> bool {
-        self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
+        self.enforcer.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
     }
 
     /// `None` for a step that waits.
@@ -129,8 +129,8 @@ impl TransactionRunner<'_> {
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let id = header.id;
         let meta = new_meta(self.env, 0, Version::Resp2);
-        if header.needs_room && self.env.shared.store_limits.exist() {
-            self.eviction.keep_store_limits(self.env, self.queues);
+        if header.needs_room && self.env.memory.store_limits.exist() {
+            self.enforcer.keep_store_limits(self.env, self.queues);
         }
         match header.kind {
             Kind::Step(_) if header.needs_room && self.is_out_of_memory(&routes) => {
@@ -139,7 +139,7 @@ impl TransactionRunner<'_> {
             Kind::Step(_) => {
                 let link =
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
-                self.env.shared.note_age(header.age_us, self.env.wall);
+                self.env.shared.transactions.note_age(header.age_us, self.env.wall);
                 let mut step = Step::new(header, routes, link, clients);
                 let until = self.env.now + header.patience;
                 step.client_tag = client_tag;
@@ -201,7 +201,7 @@ impl TransactionRunner<'_> {
         step.awaited = None;
         let ran = self.local().executor(&meta, reply_to, |executor| executor.step(step, body));
         if let Some(bytes) = step.shortage.wanted_bytes.take() {
-            step.shortage.is_exhausted = !self.eviction.evict_for(self.env, self.queues, bytes);
+            step.shortage.is_exhausted = !self.enforcer.evict_for(self.env, self.queues, bytes);
         }
         let refused = match ran {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
@@ -214,7 +214,7 @@ impl TransactionRunner<'_> {
             {
                 return None;
             }
-            Err(Stop::Wait(None)) if self.env.shared.serving.is_cut_off() || self.env.now >= until => {
+            Err(Stop::Wait(None)) if self.env.node.serving.is_cut_off() || self.env.now >= until => {
                 Refused::Unavailable
             }
             Err(Stop::Wait(Some(blocker))) if self.env.now >= until => {
@@ -259,8 +259,8 @@ impl Transactions {
     pub(crate) fn lose_coordinators(&mut self, env: &Env, queues: &mut Queues, link: SlabId) {
         let place = Some((env.worker(), link));
         self.refuse_steps(queues, |waiting| waiting.step.link == place);
-        let workers = 0..env.shared.config.workers;
-        let ids = workers.flat_map(|worker| env.shared.partitions_with_transactions(worker));
+        let workers = 0..env.node.config.workers;
+        let ids = workers.flat_map(|worker| env.shared.transactions.active_partitions(worker));
         for handle in ids.filter_map(|id| env.partition_locks.get(id)) {
             let mut state = handle.state.lock();
             state

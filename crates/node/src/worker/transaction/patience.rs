@@ -10,13 +10,13 @@ const SHARED_ROUND_TRIPS: u32 = 16;
 
 /// How long the step of one client waits at a participant.
 pub(super) fn of_one_client(env: &Env) -> Duration {
-    env.shared.config.forward_timeout * 3 / 4
+    env.node.config.forward_timeout * 3 / 4
 }
 
 /// How long the requests of several clients wait together, for one holder of a lock or for one of their scripts.
 /// It grows with distance and load: taking them apart then would only add to both.
 pub(super) fn shared(env: &Env) -> Duration {
-    (env.shared.round_trip() * SHARED_ROUND_TRIPS).min(of_one_client(env)).max(SHARED_MIN)
+    (env.node.round_trip() * SHARED_ROUND_TRIPS).min(of_one_client(env)).max(SHARED_MIN)
 }
 
 /// Whether the scripts of an attempt have taken long `since` some point, by their own doing and not by waiting.

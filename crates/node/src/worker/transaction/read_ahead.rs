@@ -38,11 +38,8 @@ impl NamedKeys {
             return None;
         }
         // A name stands for its keys in all databases, as COPY and MOVE reach into others.
-        let keys: BTreeSet<u64> = command
-            .key_positions(args)
-            .filter_map(|at| args.get(at))
-            .map(|key| env.shared.hash(key))
-            .collect();
+        let keys: BTreeSet<u64> =
+            command.key_positions(args).filter_map(|at| args.get(at)).map(|key| env.node.hash(key)).collect();
         let may_read = keys.len() > 1 && (self.hashes.is_disjoint(&keys) || planted("read-ahead-of-a-write"));
         self.room = self.room.saturating_sub(keys.len().max(1));
         self.hashes.extend(keys);

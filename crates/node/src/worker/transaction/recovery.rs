@@ -48,14 +48,14 @@ impl TransactionRunner<'_> {
         let shared = Arc::clone(&self.env.shared);
         let partition_locks = Arc::clone(&self.env.partition_locks);
         let mut found = Found::default();
-        for id in shared.partitions_with_transactions(self.env.index) {
+        for id in shared.transactions.active_partitions(self.env.index) {
             let Some(mut state) = partition_locks.get(id).and_then(|handle| handle.state.try_lock()) else {
                 continue;
             };
             self.transactions.sweep(self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
                 state.branches.outcomes.shrink_to_fit();
-                shared.note_no_transactions(id);
+                shared.transactions.note_idle(id);
             }
         }
         let meta = new_meta(self.env, 0, Version::Resp2);

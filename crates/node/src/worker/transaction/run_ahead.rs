@@ -73,7 +73,7 @@ impl ScriptHistory {
                 .all(|member| member.scope == Scope::Keys && can_run_on_guesses(member.command))
             && env.routing.has_partners()
             && env.routing.map.feature_level() >= FeatureLevel::V0_2
-            && !env.is_pressed;
+            && !env.is_over_budget;
         if !may_guess {
             return Guesses::default();
         }
@@ -213,7 +213,7 @@ fn shares_rounds(env: &Env, turn: &[Logged], args: Args<'_>) -> bool {
 
 /// A hash of the body, digest or function that the first request names.
 fn first_script(env: &Env, group: &Group) -> u64 {
-    env.shared.hash(script_of(&group.members[0]))
+    env.node.hash(script_of(&group.members[0]))
 }
 
 fn script_of(member: &Member) -> &[u8] {

@@ -65,7 +65,7 @@ impl TransactionRunner<'_> {
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts()
-            && self.eviction.is_out_of_memory(self.env, self.queues, || member.partitions(self.env));
+            && self.enforcer.is_out_of_memory(self.env, self.queues, || member.partitions(self.env));
         self.env.stat(Counter::Transactions, 1);
         // A woken client would lose its reservation by a read without locks, which fails after a recent write.
         let needs_locks = hints.refusal.is_some() || member.goes_first();
@@ -161,7 +161,7 @@ impl Transactions {
                 key
             }
             None => {
-                let mut group = Group::new(member, env.shared.next_age_us());
+                let mut group = Group::new(member, env.shared.transactions.next_age_us());
                 self.last_number += 1;
                 group.number = self.last_number;
                 let key = self.groups.insert(Some(Box::new(group)));
@@ -176,7 +176,7 @@ impl Transactions {
         let transactions = &mut *self;
         if let Some(Some(group)) = transactions.groups.get_mut(key) {
             group.needs_locks |= needs_locks;
-            if env.shared.store_limits.exist() {
+            if env.memory.store_limits.exist() {
                 group.fit_into(env.routing.map.stores());
             }
             group
@@ -274,11 +274,11 @@ impl Transactions {
 
 fn keys_of(env: &Env, member: &Member) -> Hashes {
     let mut keys: Hashes = SmallVec::new();
-    keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| env.shared.hash(&watched.key)));
+    keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| env.node.hash(&watched.key)));
     for statement in member.statements.iter().take(KEYS_MAX) {
         let argv = statement.arguments();
         let named = statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
-        keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| env.shared.hash(key)));
+        keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| env.node.hash(key)));
     }
     keys
 }

@@ -64,7 +64,7 @@ impl TransactionRunner<'_> {
             context.is_full,
         );
         let random_state = attempt.guesses.may_repeat().then(|| {
-            hash64(self.env.shared.hash_seed() ^ u64::from(context.operation.member), &attempt.id.to_bytes())
+            hash64(self.env.node.hash_seed() ^ u64::from(context.operation.member), &attempt.id.to_bytes())
         });
         let begun = Suspended::new(
             prepared,
@@ -104,7 +104,7 @@ impl TransactionRunner<'_> {
         if self.queues.calls.is_full() {
             self.peers.report_calls(self.env, self.queues, context.reply_to);
         }
-        self.env.now = self.env.shared.clock.mono();
+        self.env.now = self.env.node.clock.mono();
         script.nanos += self.env.now.0 - began.0;
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
@@ -141,7 +141,7 @@ impl TransactionRunner<'_> {
                 }
                 Step::Asks(question) => question,
             };
-            self.env.now = self.env.shared.clock.mono();
+            self.env.now = self.env.node.clock.mono();
             let is_tick = matches!(question, Question::Tick);
             if script.verdict == Verdict::Continue
                 && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)

@@ -59,8 +59,8 @@ impl TransactionRunner<'_> {
         if command.shortcut_for(args.len()) != Shortcut::GetMany
             || meta.locations.len() != args.len() - 1
             || meta.locations.len() > KEYS_MAX
-            || self.env.shared.serving.is_cut_off()
-            || !self.env.shared.shortcuts.are_open_to_reads()
+            || self.env.node.serving.is_cut_off()
+            || !self.env.node.shortcuts.are_open_to_reads()
             || meta.locations.iter().any(is_contended)
         {
             return None;
@@ -130,11 +130,11 @@ impl TransactionRunner<'_> {
     /// Answers an MGET whose primaries have responded, or starts it again as a transaction.
     pub(crate) fn split_read_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
         let Some(read) = self.transactions.split_reads.remove(key) else { return };
-        self.env.now = self.env.shared.clock.mono();
+        self.env.now = self.env.node.clock.mono();
         match read.reply(self.env, responses) {
             Ok(reply) => self.queues.deliveries.push_back((read.member.reply_to, Delivery::Bytes(reply))),
             Err(refused) => {
-                let mut group = Group::new(read.member, self.env.shared.next_age_us());
+                let mut group = Group::new(read.member, self.env.shared.transactions.next_age_us());
                 group.counted_at.push(self.env.routing.me);
                 for ((node, _), response) in read.others.iter().zip(responses) {
                     if !matches!(response_of(response), Response::Refused(_)) {
@@ -186,7 +186,7 @@ pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> O
     if !is_plain || keys.len() > KEYS_MAX || env.partition_locks.len() == 0 {
         return None;
     }
-    let seed = env.shared.hash_seed();
+    let seed = env.node.hash_seed();
     let slots = env.routing.layout().slot_map(operation.db);
     let locate = |key: &&[u8]| {
         let (slot, hash) = stdx::key::slot_and_hash(seed, key);
@@ -213,9 +213,9 @@ fn read_share<'a>(
     keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)> + Clone,
     primary_epoch_of: impl Fn(PartitionId) -> Option<Epoch>,
 ) -> Option<Vec<u8>> {
-    if !env.shared.may_serve(env.now)
+    if !env.node.may_serve(env.now)
         || env.routing.layout().closed().is_some()
-        || !env.shared.shortcuts.are_open_to_reads()
+        || !env.node.shortcuts.are_open_to_reads()
     {
         return None;
     }
@@ -238,7 +238,7 @@ fn read_share<'a>(
             return None;
         }
         // Another worker may have written since this one read the clock.
-        state.change_times.stamp(|| env.shared.clock.mono());
+        state.change_times.stamp(|| env.node.clock.mono());
         unchanged = unchanged.min(state.unchanged_for(hash, env.now));
         let at = out.len();
         let mut reply = Reply::new(&mut out, version);
@@ -249,13 +249,13 @@ fn read_share<'a>(
         }
     }
     drop(lock);
-    if !env.shared.may_still_serve(env.shared.clock.mono()) {
+    if !env.node.may_still_serve(env.node.clock.mono()) {
         return None;
     }
     let len = u32::try_from(out.len() - start).ok()?;
     out[start - 4..start].copy_from_slice(&len.to_le_bytes());
     Response::complete(&mut out, false, unchanged);
-    env.shared.stats.of(env.index).looked_up(db, LookupCounts::of(count, hits));
+    env.node.stats.of(env.index).looked_up(db, LookupCounts::of(count, hits));
     Some(out)
 }
 

@@ -164,14 +164,16 @@ impl Large {
         let Some(to) = to else { return Err(finish(planner, reply, record.bytes())) };
         let in_store: u64 =
             copies.operands.iter().filter(|it| it.db == to.db && !is_changed(it)).map(Operand::bytes).sum();
-        if in_store + bytes > planner.shared.store_limits.bytes_max(to.db) {
+        if in_store + bytes > planner.shared.memory.store_limits.bytes_max(to.db) {
             return Err(planner.reply(|reply| reply.error(NO_ROOM)));
         }
         let changed = || copies.operands.iter().filter(is_changed);
         let freed_at =
             |node| changed().filter(|it| holders(planner, &it.key).contains(node)).map(Operand::bytes).sum();
-        let freed_anywhere =
-            changed().map(Operand::bytes).sum::<u64>().min(planner.shared.memory.limit() / SHIFTED_SHARE);
+        let freed_anywhere = changed()
+            .map(Operand::bytes)
+            .sum::<u64>()
+            .min(planner.shared.memory.usage.limit() / SHIFTED_SHARE);
         let freed_bytes =
             holders(planner, &to.key).iter().map(freed_at).min().unwrap_or(0).max(freed_anywhere);
         let earlier_bytes = planner.rounds.staged_bytes;
@@ -195,12 +197,12 @@ impl Copies {
     pub(super) fn needs_parts(&self, planner: &Planner<'_>) -> bool {
         let stores = stores_from_keys(planner.command, planner.args);
         let moved = self.operands.iter().filter(|it| stores || Some(it.participant) != self.host);
-        moved.filter_map(Operand::large_bytes).sum::<u64>() > planner.shared.whole_bytes_max()
+        moved.filter_map(Operand::large_bytes).sum::<u64>() > planner.shared.memory.usage.whole_bytes_max()
     }
 
     /// Fetches as many of the operands that the host lacks as one step may copy; false if that is none.
     fn fetch_what_fits(&mut self, planner: &mut Planner<'_>) -> bool {
-        let mut room = planner.shared.whole_bytes_max();
+        let mut room = planner.shared.memory.usage.whole_bytes_max();
         for operand in self.operands.iter_mut().filter(|it| Some(it.participant) != self.host) {
             if let Some(left) = operand.large_bytes().and_then(|bytes| room.checked_sub(bytes)) {
                 room = left;
@@ -208,7 +210,7 @@ impl Copies {
                     fetch(planner, operand.participant, operand.db, &operand.key, u64::MAX, false);
             }
         }
-        room < planner.shared.whole_bytes_max()
+        room < planner.shared.memory.usage.whole_bytes_max()
     }
 
     /// The memory of the large operands that a node holds.
@@ -240,8 +242,8 @@ fn run_on(
     args: Args<'_>,
     planner: &Planner<'_>,
 ) -> Result<(Vec<u8>, Vec<u8>), Vec<u8>> {
-    let mut scratch =
-        Scratch::single(copies, planner.shared.hash_seed(), planner.wall).ok_or_else(|| corrupt(planner))?;
+    let mut scratch = Scratch::single(copies, planner.shared.node.hash_seed(), planner.wall)
+        .ok_or_else(|| corrupt(planner))?;
     scratch.set_default_ttls(&planner.routing.map);
     let now = scratch.time_before_expiry(planner.wall);
     let reply = planner.reply(|reply| scratch.run(run, args, planner.operation.db, now, reply));

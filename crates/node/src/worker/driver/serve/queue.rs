@@ -28,7 +28,9 @@ pub(super) fn queue_in_multi(
     let argv = Argv::copy_of(args.as_slice());
     transaction.largest_bytes = transaction.largest_bytes.max(argv.len_bytes());
     let beside_largest = (transaction.bytes + argv.len_bytes()).saturating_sub(transaction.largest_bytes);
-    if !env.shared.may_keep_for_commit(beside_largest as u64, QUEUE_COPIES) && !connection.session.is_loader {
+    if !env.memory.usage.may_keep_for_commit(beside_largest as u64, QUEUE_COPIES)
+        && !connection.session.is_loader
+    {
         transaction.spoiled = true;
         answer_error(env, connection, commands::error::NO_ROOM, mode);
         return Next::Continue;

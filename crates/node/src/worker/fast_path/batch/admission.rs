@@ -25,7 +25,7 @@ impl FastPath<'_> {
             return steps.start..steps.start;
         }
         let user = &connection.session.user;
-        let reads_only = !self.env.shared.shortcuts.are_open();
+        let reads_only = !self.env.node.shortcuts.are_open();
         if user.is_unrestricted() && !reads_only {
             return steps;
         }
@@ -45,9 +45,9 @@ impl FastPath<'_> {
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && session.tracking.is_none()
-            && self.env.shared.shortcuts.are_open_to_reads()
-            && self.eviction.has_room(self.env, self.queues)
-            && self.env.shared.may_serve(self.env.now)
+            && self.env.node.shortcuts.are_open_to_reads()
+            && self.enforcer.has_room(self.env, self.queues)
+            && self.env.node.may_serve(self.env.now)
     }
 }
 

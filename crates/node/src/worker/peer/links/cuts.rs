@@ -12,7 +12,7 @@ impl Link {
     /// Before a message that the receiver may act on: what it then logs must not get an earlier cut.
     #[inline(always)]
     pub(crate) fn tell_cut(&mut self, env: &Env) {
-        let cut = env.shared.memory.data.clock.get();
+        let cut = env.memory.usage.data.clock.get();
         if cut != self.told_cut {
             self.told_cut = cut;
             Message::Clock(cut).encode(&mut self.output);
@@ -29,14 +29,15 @@ impl PeerLinks {
         message: Result<Message, Malformed>,
     ) {
         match message {
-            Ok(Message::Clock(cut)) => env.shared.observe_cut(cut),
-            Ok(Message::Report(report)) => env.shared.take_cut_report(peer.node, report, env.now),
+            Ok(Message::Clock(cut)) => env.shared.cuts.observe(cut),
+            Ok(Message::Report(report)) => env.shared.cuts.take_report(peer.node, report, env.now),
             Err(Malformed) => self.refuse(link_id, peer),
         }
     }
 
     pub(crate) fn report_cuts(&mut self, env: &Env, queues: &mut Queues) {
-        let Some(report) = env.shared.close_cuts(env.now) else { return };
+        let follows = env.node.is_standby() && env.shared.runs_site_tasks();
+        let Some(report) = env.shared.cuts.close(follows, env.now) else { return };
         for node in env.routing.map.members.keys() {
             if let Some(key) = self.link_to(*node)
                 && let Some(link) = self.link_mut(key)

@@ -133,7 +133,7 @@ impl Link {
             // Long requests and replies are fed first, and would leave no room for as long as they keep coming.
             Message::RecordPart { .. } => 2 * PIECES_UNSENT_MAX * env.limits.piece_bytes,
             Message::SyncBegin { .. } => {
-                return self.outbox.begin_sync(env.shared.transit_budget(), partition);
+                return self.outbox.begin_sync(env.memory.usage.transit_budget(), partition);
             }
             Message::Chunk { done: true, .. } => {
                 self.outbox.syncs.retain(|other| *other != partition);
@@ -298,10 +298,10 @@ impl PeerLinks {
     /// Whether to refuse a client's next request: it has too many reply bytes in flight, or its reply is
     /// known to be large and the link has too many such replies queued.
     pub(crate) fn throttles(&mut self, env: &Env, link_id: SlabId, client: u32) -> bool {
-        let bytes_max = if env.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
+        let bytes_max = if env.is_over_budget { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
         let Some(link) = self.links.get_mut(link_id) else { return false };
         if link.outbox.announced.contains(&client)
-            && link.outbox.reply_bytes() as u64 > env.shared.transit_budget() / LINK_SHARE
+            && link.outbox.reply_bytes() as u64 > env.memory.usage.transit_budget() / LINK_SHARE
         {
             return true;
         }
@@ -341,5 +341,5 @@ pub(crate) fn whole_bytes_max(env: &Env) -> usize {
 
 /// Whether the replies to `client`, as its node numbers it, are now limited to a share of the link.
 fn limits_replies(env: &Env, link: &Link, client: u32) -> bool {
-    client != 0 && (env.is_pressed || link.is_congested())
+    client != 0 && (env.is_over_budget || link.is_congested())
 }

@@ -18,7 +18,7 @@ pub(super) fn may_poll(worker: &Worker, key: SlabId) -> bool {
             && routing.map.feature_level() >= FeatureLevel::V0_2
             && routing.layout().closed() != Some(blocked.request.db)
             && worker.peers.are_complete(&worker.env)
-            && !worker.env.shared.serving.is_cut_off()
+            && !worker.env.node.serving.is_cut_off()
             && blocked.needs_transaction(routing)
     })
 }
@@ -64,7 +64,7 @@ pub(super) fn start_poll(worker: &mut Worker, key: SlabId) {
 pub(super) fn take_polled(worker: &mut Worker, key: SlabId, round: u64, reply: &[u8]) {
     let attempts = worker.blocking.count_attempts();
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
-    worker.env.now = worker.env.shared.clock.mono();
+    worker.env.now = worker.env.node.clock.mono();
     let now = worker.env.now;
     if !blocked.polls.take(round, reply, now) {
         return;
@@ -74,7 +74,7 @@ pub(super) fn take_polled(worker: &mut Worker, key: SlabId, round: u64, reply: &
         now,
         is_over,
         attempts,
-        patience: worker.env.shared.config.forward_timeout,
+        patience: worker.env.node.config.forward_timeout,
     });
     if matches!(next, Some(Next::Attempt | Next::AttemptUpTo(1..))) {
         worker.blocking.attempts.push((key, blocked.round + 1));

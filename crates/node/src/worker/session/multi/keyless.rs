@@ -50,7 +50,7 @@ pub(crate) fn finish_exec(
 fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
     while let Some(queued) = plan.next() {
         let connection = plan.connection;
-        let started = worker.env.shared.clock.mono();
+        let started = worker.env.node.clock.mono();
         if let Some(error) = late_refusal(worker, connection, &queued) {
             plan.rest.push(format!("-{error}\r\n").into_bytes());
             continue;
@@ -118,7 +118,7 @@ fn observe_queued(
     started: Mono,
     reply: &[u8],
 ) {
-    worker.env.now = worker.env.shared.clock.mono();
+    worker.env.now = worker.env.node.clock.mono();
     let nanos = worker.env.now.0 - started.0;
     let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
     worker.queues.calls.count(command, nanos, reply);
