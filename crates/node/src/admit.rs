@@ -7,8 +7,6 @@
 //! Left out: what only the primary knows under the partition's lock, which is its lease, key locks and the
 //! lag of its replicas (`execute::preconditions`). Making room by eviction is the worker's job.
 
-pub(crate) mod acl;
-mod login;
 pub(crate) mod pause;
 mod replicas;
 pub(crate) mod script_flags;
@@ -18,6 +16,7 @@ mod stores;
 use crate::base::{Limits, OUT_OF_MEMORY, Queued, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::shared::{Routing, Shared};
+use crate::users::admit::{acl, login};
 use commands::acl::{Refused, User};
 use commands::server::standby::announces_deletions;
 use commands::server::{debug, monitor};
@@ -256,6 +255,6 @@ fn frees_memory(source: Source<'_>, command: &Command, args: Args<'_>) -> bool {
 }
 
 #[cold]
-fn reject(error: impl Into<String>) -> Result<(), NotAdmitted> {
+pub(crate) fn reject(error: impl Into<String>) -> Result<(), NotAdmitted> {
     Err(NotAdmitted::Rejected { error: error.into(), denial: None })
 }

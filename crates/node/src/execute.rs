@@ -5,28 +5,26 @@
 mod blocking;
 mod commit;
 mod completions;
-mod expiry;
+pub(crate) mod expiry;
 pub(crate) mod host;
 pub(crate) mod invalidation;
 mod keyspace_events;
-pub(crate) mod participant;
 mod preconditions;
 mod readers;
 pub(crate) mod script;
-pub(crate) mod search;
 pub(crate) mod tag_search;
 
 pub(crate) use self::host::NodeHost;
-pub(crate) use self::participant::Stop;
 pub(crate) use self::script::{INLINE_MAX, LockSet, Prepared, Rules, Runner, ScriptCall, Suspended};
+pub(crate) use crate::transaction::participant::Stop;
 
-use crate::base::stats::HeldLookups;
-use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
+use crate::observation::base::stats::HeldLookups;
+use crate::observation::wire::calls::Calls;
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::LARGE_BYTES;
 use crate::shared::Shared;
-use crate::wire::calls::Calls;
+use crate::transaction::locks::Mode;
 use crate::wire::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;

@@ -13,32 +13,39 @@
 //! A [`Worker`] is driven by one thread at a time and shares the partitions with other workers through
 //! [`Shared`]. Must not know sockets, files or threads: the `net` crate or the simulator supplies those.
 //!
-//! The modules are layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`,
-//! `admit`, `transaction`, `execute`, `worker`.
+//! The request path has layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`,
+//! `admit`, `transaction`, `execute`, `worker`. A subject that spans several has a folder of its own: `cuts`,
+//! `followers`, `memory`, `observation`, `search`, `transaction` and `users`. ARCHITECTURE.md has the rule.
 
 mod admit;
 mod base;
+mod cuts;
 mod execute;
+mod followers;
+mod memory;
+mod observation;
 mod partition;
+mod search;
 mod shared;
 mod transaction;
+mod users;
 mod wire;
 mod worker;
 
+pub use crate::cuts::Recovery;
+pub use crate::cuts::clock::CUT_PERIOD;
+pub use crate::followers::checkpoints::{BackupStats, TOO_MANY_BACKUPS};
+pub use crate::memory::usage::{LARGE_BYTES, Reservation, STALL_MAX};
+pub use crate::observation::base::stats;
 pub use base::argv::{Argv, Argv as Words};
-pub use base::cut_clock::CUT_PERIOD;
 pub use base::lease::Lease;
 pub use base::local_call::{CALLER, Call};
 pub use base::platform::{Ended, Fragmentation, Job, Limits, Platform, SoftLimit, Unread};
 pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
-pub use base::stats;
 pub use partition::journal::{Journal, Tail};
 pub use shared::archive::{Archive, WholeCopy};
-pub use shared::backup::{BackupStats, TOO_MANY_BACKUPS};
 pub use shared::coordinator::Coordinator;
-pub use shared::cuts::Recovery;
-pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub use shared::pipe::{Pipe, PipeClosed};
 pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};

@@ -3,49 +3,35 @@
 //! One lock guards all of a partition's state, so that a command, its effect record, its place in the log and
 //! the registration of the waiting reply are one step. Methods here assume that the lock is held.
 
-pub(crate) mod backlog;
 pub(crate) mod blocked_clients;
-pub(crate) mod branch;
-mod branch_size;
 mod cache_leases;
-mod change_times;
 mod commit_gate;
 pub(crate) mod completions;
-pub(crate) mod credit;
-mod cuts;
-pub(crate) mod data_meter;
 mod emptied;
-mod eviction;
 pub(crate) mod expiry;
-pub(crate) mod history;
 pub(crate) mod journal;
-pub(crate) mod key_locks;
 pub(crate) mod locks;
 pub(crate) mod min_replicas;
 pub(crate) mod pending_invalidations;
 pub(crate) mod read_lease;
 pub(crate) mod readers;
-mod replica_data;
+pub(crate) mod replica_data;
 mod role;
 pub(crate) mod running_invalidations;
 pub(crate) mod serving;
 pub(crate) mod stop;
 pub(crate) mod unpersisted;
 mod watched_keys;
-pub(crate) mod workspace;
 
-pub(crate) use self::branch::{Vote, Votes};
 pub(crate) use self::journal::{Copying, HeldAnswer, Journal, Kept};
-pub(crate) use self::key_locks::{ALL_KEYS, Blocker, LockName, locked_out};
 pub(crate) use self::locks::{CachedGuard, Locked, LockedState, PartitionLocks};
 pub(crate) use self::min_replicas::NO_REPLICAS;
 pub(crate) use self::serving::Refusal;
 pub(crate) use self::watched_keys::WatchToken;
+pub(crate) use crate::transaction::locks::{ALL_KEYS, Blocker, LockName, locked_out};
+pub(crate) use crate::transaction::partition::branch::{Vote, Votes};
 
 use self::blocked_clients::BlockedClients;
-use self::branch::Branches;
-use self::change_times::ChangeTimes;
-use self::data_meter::{DataMeter, Pooled};
 use self::pending_invalidations::PendingInvalidations;
 use self::read_lease::ReadLease;
 use self::readers::Readers;
@@ -55,6 +41,12 @@ use self::stop::Stopped;
 use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
 use crate::base::{ReplyTo, Wake};
+use crate::cuts::partition::OpenCuts;
+use crate::followers::backlog::Backlog;
+use crate::memory::partition::credit::Credit;
+use crate::memory::partition::data_meter::{DataMeter, Pooled};
+use crate::transaction::partition::branch::Branches;
+use crate::transaction::partition::change_times::ChangeTimes;
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
@@ -132,9 +124,9 @@ pub(crate) struct State {
     pub(crate) unpersisted: Box<Unpersisted>,
     /// Records that are not durable yet: the journal position after each, and its counter.
     awaited: VecDeque<(u64, u64)>,
-    open_cuts: cuts::OpenCuts,
+    pub(crate) open_cuts: OpenCuts,
     /// `Some` while the cluster has followers.
-    pub(crate) backlog: Option<Box<backlog::Backlog>>,
+    pub(crate) backlog: Option<Box<Backlog>>,
     /// Clients blocked on its keys.
     pub(crate) blocked: BlockedClients,
     /// Invalidations of tags and prefixes that are between their passes.
@@ -146,7 +138,7 @@ pub(crate) struct State {
     /// Snapshots in a row that were given up for the writes during them.
     pub(crate) outrun_snapshots: u8,
     /// The epoch of the last [`State::log_latest_uses`].
-    uses_logged_in: Epoch,
+    pub(crate) uses_logged_in: Epoch,
     /// The last record of complete data that is held without a role: restored at startup, or kept when the
     /// role ended because it is likely to be needed again.
     unowned: Option<Seq>,
@@ -155,11 +147,11 @@ pub(crate) struct State {
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
-    uncounted_bytes: u64,
+    pub(crate) uncounted_bytes: u64,
     /// At a primary, those of its in-sync replicas.
-    pub(crate) credits: Box<[Arc<credit::Credit>]>,
+    pub(crate) credits: Box<[Arc<Credit>]>,
     /// `Some` while any store has an eviction policy of its own.
-    pooled: Option<Box<Pooled>>,
+    pub(crate) pooled: Option<Box<Pooled>>,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
     /// Size that the data had reached when a sync was abandoned for lack of memory, and when that was.
@@ -365,7 +357,7 @@ impl State {
 
     /// Like [`State::log`]. Replicas get `for_replicas` in place of the effects.
     #[inline(always)]
-    fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
+    pub(crate) fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         if self.meter.clock.get() > 0 {
             self.mark_cut(!self.record.is_empty(), now);
             if let Some(backlog) = &mut self.backlog {
@@ -376,7 +368,7 @@ impl State {
     }
 
     #[inline(always)]
-    fn log_marked(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
+    pub(crate) fn log_marked(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         let record = &mut self.record;
         debug_assert!(!record.is_corrupt(), "the effects of a handler are checked first");
         let Role::Primary(primary) = &mut self.role else {

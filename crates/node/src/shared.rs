@@ -1,20 +1,9 @@
-//! What the workers of a node share: partitions, routing, lease, subscriptions, statistics, mailboxes.
+//! What the workers of a node share. [`Shared`] holds the subjects, and passes maps and settings on to them.
 
 pub(crate) mod archive;
-pub(crate) mod backup;
-mod big_keys;
 pub(crate) mod clients;
-mod compression;
 pub(crate) mod coordinator;
-pub(crate) mod credit;
-pub(crate) mod cuts;
-pub(crate) mod defrag;
-mod delays;
-mod durability;
-pub(crate) mod eviction;
-pub(crate) mod followers;
-mod hot_key_tracking;
-mod hot_keys;
+pub(crate) mod durability;
 mod info;
 mod inspect;
 mod key_counts;
@@ -22,12 +11,9 @@ mod lease;
 pub(crate) mod libraries;
 pub(crate) mod listeners;
 pub(crate) mod mail;
-pub(crate) mod memory;
-pub(crate) mod search;
 pub(crate) mod senders;
 pub(crate) mod site;
 
-pub(crate) mod all_memory;
 pub(crate) mod local_node;
 mod notifications;
 pub(crate) mod pipe;
@@ -42,43 +28,43 @@ pub(crate) mod shortcuts;
 pub(crate) mod snapshot;
 mod stopped;
 mod store_figures;
-pub(crate) mod store_limits;
 pub(crate) mod store_rules;
 mod stores;
 mod subjects;
-pub(crate) mod telemetry;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topology;
 pub(crate) mod totals;
-mod transactions;
-mod users;
 
 pub(crate) use self::clients::ClientRecord;
-pub(crate) use self::eviction::Room;
 pub(crate) use self::mail::{Answered, Mail};
-pub(crate) use self::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub(crate) use self::routing::{Destination, Routing};
 pub(crate) use self::script_cache::DIGEST_CHARS;
+pub(crate) use crate::memory::eviction::Room;
+pub(crate) use crate::memory::usage::{LARGE_BYTES, Reservation, STALL_MAX};
 
-use self::all_memory::Memory;
-use self::backup::BackupState;
 use self::libraries::LibraryState;
 use self::listeners::Listeners;
 use self::running_scripts::RunningScripts;
 use self::script_cache::ScriptCache;
-use self::users::UserState;
 use crate::base::Limits;
 use crate::base::lease::Lease;
 use crate::base::local_call::{Call, NO_ADDRESS, PostedCall};
 use crate::base::platform::Platform;
-use crate::base::stats::AllStats;
 use crate::base::subscriptions::Registry;
+use crate::cuts::Cuts;
+use crate::followers::Followers;
+use crate::followers::checkpoints::BackupState;
+use crate::memory::Memory;
+use crate::observation::Telemetry;
+use crate::observation::base::stats::AllStats;
 use crate::partition::Role;
+use crate::search::Indexes;
 use crate::shared::clients::ClientRegistry;
 use crate::shared::durability::Durability;
 use crate::shared::local_node::LocalNode;
-use crate::shared::telemetry::Telemetry;
+use crate::transaction::shared::SharedTransactions;
+use crate::users::UserState;
 use crate::wire::message::Correlation;
 use cluster::ClusterMap;
 use commands::acl::Users;
@@ -115,7 +101,7 @@ pub type Waker = Box<dyn Fn() + Send + Sync>;
 /// The node's shared state; workers and the control plane hold it in an `Arc`.
 pub struct Shared {
     pub(crate) node: Arc<LocalNode>,
-    pub(crate) transactions: transactions::SharedTransactions,
+    pub(crate) transactions: SharedTransactions,
     /// The wall clock, in nanoseconds, when the monotonic clock read 0.
     pub(crate) wall_origin: u64,
     pub(crate) dialect: Arc<Dialect>,
@@ -148,7 +134,7 @@ pub struct Shared {
     pub(crate) senders: senders::Senders,
     pub(crate) store_rules: store_rules::AppliedRules,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
-    pub(crate) indexes: search::Indexes,
+    pub(crate) indexes: Indexes,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
     /// Held while values are derived from the directives, so that older ones cannot overwrite newer ones.
@@ -157,9 +143,9 @@ pub struct Shared {
     pub(crate) durability: Arc<Durability>,
     pub(crate) telemetry: Telemetry,
     pub(crate) backups: BackupState,
-    pub(crate) cuts: Arc<cuts::Cuts>,
+    pub(crate) cuts: Arc<Cuts>,
     archived: archive::Archived,
-    pub(crate) followers: followers::Followers,
+    pub(crate) followers: Followers,
     pub(crate) site_state: site::SiteState,
 }
 
@@ -186,13 +172,13 @@ impl Shared {
             (config.workers, (clock.wall().0 * 1_000_000).wrapping_sub(clock.mono().0));
         let node = Arc::new(LocalNode::new(config, clock, platform));
         let (memory, durability) = (Memory::new(&node), Arc::default());
-        let cuts = Arc::new(cuts::Cuts::new(&node, &memory.usage, &durability));
+        let cuts = Arc::new(Cuts::new(&node, &memory.usage, &durability));
         Arc::new_cyclic(|this| Shared {
             this: std::sync::Weak::clone(this),
             telemetry: Telemetry::new(&node),
             backups: BackupState::new(&node, &memory.usage),
             archived: archive::Archived::default(),
-            followers: followers::Followers::new(&node, &memory.usage, &cuts),
+            followers: Followers::new(&node, &memory.usage, &cuts),
             site_state: site::SiteState::new(workers),
             clients: ClientRegistry::new(node.me(), node.clock.wall_us()),
             deriving: Mutex::default(),
@@ -212,7 +198,7 @@ impl Shared {
             senders: senders::Senders::new(workers),
             store_rules: store_rules::AppliedRules::default(),
             store_figures: Mutex::default(),
-            indexes: search::Indexes::new(&node, &memory.usage),
+            indexes: Indexes::new(&node, &memory.usage),
             expiry_behind_until: AtomicU64::new(0),
             started: node.clock.mono(),
             settings: Mutex::default(),
@@ -220,7 +206,7 @@ impl Shared {
             cache_leases: Arc::default(),
             tag_writes: Arc::default(),
             wall_origin,
-            transactions: transactions::SharedTransactions::new(&node),
+            transactions: SharedTransactions::new(&node),
             memory,
             durability,
             cuts,

@@ -14,37 +14,43 @@
 //!     |-- Forget, in batches ----------------------> remove the outcome record
 //! ```
 //!
-//! **Isolation** is strict two-phase locking of keys (`partition::key_locks`). Conflicts are settled by age
+//! **Isolation** is strict two-phase locking of keys (`transaction::locks`). Conflicts are settled by age
 //! (wait-die): the younger transaction is undone and restarts with its former age, unseen by its client. A
 //! multi-key read first tries without locks, and is valid if no key has changed for as long as the round trip
-//! took (`partition::change_times`).
+//! took (`transaction::partition::change_times`).
 //!
 //! **Atomicity.** The prepare records are the decision, as in Sinfonia: a transaction has committed if and
 //! only if every participant has one confirmed by its replicas. The coordinator keeps no log. It aborts only
 //! before it has asked for a prepare, or when a participant has refused one. A participant with an undecided
-//! prepare asks all others; one that has none promises never to make one (`worker::transaction::recovery`).
+//! prepare asks all others; one that has none promises never to make one (`transaction::worker::recovery`).
 //!
-//! A transaction's work in one partition is its *branch* (`partition::branch`). Its changes are in the
+//! A transaction's work in one partition is its *branch* (`transaction::partition::branch`). Its changes are in the
 //! primary's store, hidden by locks, and are replicated only at commit, so undo logs never leave the primary.
 //!
 //! **Time** is frozen for a transaction, and follows the serial order ([`time`]).
 //!
 //! Requests of one worker for the same keys run in sequence as one transaction
-//! (`worker::transaction::group`): they share locks, prepare and commit.
+//! (`transaction::worker::group`): they share locks, prepare and commit.
 //!
 //! # Left out
 //!
 //! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits:
 //! their subscribers are disconnected instead (`worker::peer::messages_at_risk`).
 
+pub(crate) mod id;
+pub(crate) mod locks;
 pub(crate) mod message;
 pub(crate) mod multi;
 pub(crate) mod operands;
+pub(crate) mod participant;
+pub(crate) mod partition;
 pub(crate) mod parts;
 pub(crate) mod plan;
 pub(crate) mod round;
+pub(crate) mod shared;
 pub(crate) mod time;
 pub(crate) mod timers;
+pub(crate) mod worker;
 
 pub(crate) use self::message::{Conflict, Operation};
 pub(crate) use self::multi::{Watched, decode_transaction, encode_token};

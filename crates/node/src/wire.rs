@@ -1,14 +1,8 @@
 //! The frames that nodes send each other over links.
 
-pub(crate) mod backup;
-mod caller;
-pub(crate) mod calls;
 pub(crate) mod changes;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod check;
-pub(crate) mod credit;
-pub(crate) mod cuts;
-pub(crate) mod feed;
 pub(crate) mod frame;
 pub(crate) mod message;
 pub(crate) mod multi;
@@ -16,8 +10,6 @@ pub(crate) mod poll;
 pub(crate) mod query;
 pub(crate) mod replica_reads;
 mod request;
-pub(crate) mod search;
-pub(crate) mod timing;
 
 pub(crate) use self::frame::{
     FRAME_BYTES_MAX, Frame, Malformed, RESPONSE_HEADER_BYTES, Route, SingleKeyRequest, Status, WITHDRAWN,

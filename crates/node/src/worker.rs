@@ -15,39 +15,31 @@
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
 mod admit;
-mod backup;
-mod blocked;
-mod clients;
+pub(crate) mod blocked;
+pub(crate) mod clients;
 mod commit;
-mod completions;
-mod connection;
+pub(crate) mod completions;
+pub(crate) mod connection;
 mod cron;
-mod deferred;
+pub(crate) mod deferred;
 mod driver;
-mod env;
-mod eviction;
+pub(crate) mod env;
 mod exec_plan;
-mod execute;
-mod fan_out;
+pub(crate) mod execute;
+pub(crate) mod fan_out;
 mod fast_path;
-mod feed;
-mod notify;
-mod observe;
-mod parse;
-mod peer;
-mod queues;
+pub(crate) mod notify;
+pub(crate) mod parse;
+pub(crate) mod peer;
+pub(crate) mod queues;
 mod reply;
-mod request;
-mod route;
-mod scripts;
-mod searches;
-mod send;
+pub(crate) mod request;
+pub(crate) mod route;
+pub(crate) mod scripts;
+pub(crate) mod send;
 mod session;
 mod stores;
-mod transaction;
 
-use self::admit::acl::refresh_users;
-use self::backup::{Backups, advance_backups};
 use self::blocked::BlockedCommands;
 use self::clients::Clients;
 use self::commit::record_sender::attach_partition;
@@ -61,7 +53,6 @@ use self::driver::messages_at_risk::review_messages_at_risk;
 use self::driver::pipes::{flush_pipes, serve_pipe};
 use self::driver::settle;
 use self::env::Env;
-use self::eviction::LimitEnforcer;
 use self::execute::LocalRunner;
 use self::fan_out::FanOuts;
 use self::fast_path::{BatchBuffers, FastPath};
@@ -83,12 +74,16 @@ use self::scripts::ScriptRuns;
 use self::send::Sender;
 use self::session::watch::maintain_watches;
 use self::stores::StoreChanges;
-use self::transaction::{TransactionRunner, Transactions};
 use crate::base::Counter;
-use crate::base::cut_clock::CUT_PERIOD;
-use crate::shared::memory::LONG_TRANSACTION;
+use crate::cuts::clock::CUT_PERIOD;
+use crate::followers::worker::backup::{Backups, advance_backups};
+use crate::followers::worker::feed::{Feeds, advance_feeds};
+use crate::memory::usage::LONG_TRANSACTION;
+use crate::memory::worker::LimitEnforcer;
+use crate::memory::worker::accesses::AccessPass;
 use crate::shared::{Mail, Shared};
-use crate::worker::cron::accesses::AccessPass;
+use crate::transaction::worker::{TransactionRunner, Transactions};
+use crate::users::worker::refresh_users;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -129,24 +124,24 @@ struct Timers {
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
 /// and the steps of a turn.
 pub struct Worker {
-    env: Env,
-    queues: Queues,
-    clients: Clients,
+    pub(crate) env: Env,
+    pub(crate) queues: Queues,
+    pub(crate) clients: Clients,
     buffers: BatchBuffers,
     peers: PeerLinks,
-    deferred: DeferredCommands,
-    fan_outs: FanOuts,
+    pub(crate) deferred: DeferredCommands,
+    pub(crate) fan_outs: FanOuts,
     pause_rounds: PauseRounds,
     transactions: Transactions,
     blocking: BlockedCommands,
-    scripts: ScriptRuns,
+    pub(crate) scripts: ScriptRuns,
     notify: Notifications,
     enforcer: LimitEnforcer,
     accesses: AccessPass,
     cron: Cron,
     timers: Timers,
-    backups: Backups,
-    feeds: feed::Feeds,
+    pub(crate) backups: Backups,
+    pub(crate) feeds: Feeds,
     stores: StoreChanges,
     site_waiters: Vec<Waiter>,
 }
@@ -177,7 +172,7 @@ impl Worker {
             timers: Timers::default(),
 
             backups: Backups::default(),
-            feeds: feed::Feeds::default(),
+            feeds: Feeds::default(),
             stores: StoreChanges::new(&env),
             site_waiters: Vec::new(),
             env,
@@ -221,7 +216,7 @@ impl Worker {
             advance_backups(self);
         }
         if !self.feeds.is_empty() {
-            feed::advance_feeds(self);
+            advance_feeds(self);
         }
         if self.env.memory.store_limits.exist() {
             self.enforcer.keep_store_limits(&self.env, &mut self.queues);
@@ -541,7 +536,7 @@ impl Worker {
     }
 
     #[inline(always)]
-    fn transaction_runner(&mut self) -> TransactionRunner<'_> {
+    pub(crate) fn transaction_runner(&mut self) -> TransactionRunner<'_> {
         let Self {
             transactions,
             deferred,

@@ -19,7 +19,7 @@
 //! One rule holds throughout: keys are deleted only for a complete replacement that descends from them, or on an
 //! operator's word (`verdict`). `docs/design/0032-followers.md` has the reasons.
 //!
-//! Left out: the source's side of the stream, which is `node::worker::feed`.
+//! Left out: the source's side of the stream, which is `node::followers::worker::feed`.
 
 mod applier;
 mod changes;

@@ -1,10 +1,10 @@
 //! Blocking commands under their partitions' locks: queueing clients, and serving them in order.
 
 use crate::base::ReplyTo;
-use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, access};
 use crate::partition::blocked_clients::{Client, ClientKey, Intent};
 use crate::partition::{Blocker, LockedState, Refusal, State};
+use crate::transaction::locks::Mode;
 use crate::wire::Route;
 use crate::wire::poll::{Finding, Polled};
 use commands::table::Blocking;
@@ -147,15 +147,15 @@ impl Executor<'_> {
     }
 
     /// The current request's use of a key.
-    pub(super) fn intent(&self, mode: Mode, properties: Properties) -> Intent {
+    pub(crate) fn intent(&self, mode: Mode, properties: Properties) -> Intent {
         Intent { client: self.client(), worker: self.reply_to.worker, mode, properties, is_in_burst: false }
     }
 
-    pub(super) fn client(&self) -> Option<ClientKey> {
+    pub(crate) fn client(&self) -> Option<ClientKey> {
         ClientKey::of(self.reply_to, self.client_tag)
     }
 
-    pub(super) fn is_ready(
+    pub(crate) fn is_ready(
         &self,
         blocking: &Blocking,
         args: Args<'_>,

@@ -15,13 +15,13 @@ const REMOVED_MAX: usize = 128;
 
 impl Executor<'_> {
     /// Whether a command may find a key expired as of `wall`.
-    pub(super) fn may_expire(&self, wall: Wall) -> Result<(), Refusal> {
+    pub(crate) fn may_expire(&self, wall: Wall) -> Result<(), Refusal> {
         if self.shared.has_stepped_past_leases(wall) { Err(Refusal::NotNow) } else { Ok(()) }
     }
 
     /// Removes a key, or the fields of it, that have expired. No other transaction may have locked it.
     #[cold]
-    pub(super) fn expire_key(&mut self, id: PartitionId, state: &mut State, key: &[u8]) {
+    pub(crate) fn expire_key(&mut self, id: PartitionId, state: &mut State, key: &[u8]) {
         let db = self.db;
         let wall = self.wall;
         self.remove(id, state, wall, |state, removal| state.remove_due(db, key, REMOVED_MAX, removal));
@@ -31,7 +31,7 @@ impl Executor<'_> {
     }
 
     /// Prepares a partition for a command that lists its keys as of `wall`.
-    pub(super) fn expire_listed(
+    pub(crate) fn expire_listed(
         &mut self,
         id: PartitionId,
         state: &mut State,
@@ -77,7 +77,7 @@ impl Executor<'_> {
 }
 
 /// Whether a command on all keys shows which of them have expired. DBSIZE counts those too.
-pub(super) fn lists_keys(command: &Command) -> bool {
+pub(crate) fn lists_keys(command: &Command) -> bool {
     let counts = matches!(command.run, Run::Partitions { merge: Merge::Sum, .. });
     let writes_everywhere = command.run.is_everywhere() && command.flags.has(Flags::WRITE);
     !counts && !writes_everywhere

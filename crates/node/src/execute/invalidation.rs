@@ -1,10 +1,10 @@
 //! One partition's share of an invalidation's pass, and the commands that wait between two passes.
 
-use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Executor, access};
 use crate::partition::running_invalidations::{KeyUse, Target};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal};
 use crate::transaction::Conflict;
+use crate::transaction::locks::Mode;
 use crate::wire::{Route, Scope};
 use commands::table::PartitionFn;
 use commands::{Args, Command, Gather, WriteCtx};
@@ -100,7 +100,7 @@ impl Executor<'_> {
     }
 
     /// A key for which the command has to wait until a running invalidation has made its second pass.
-    pub(super) fn key_being_invalidated(
+    pub(crate) fn key_being_invalidated(
         &self,
         states: &mut [LockedState<'_>],
         command: &Command,

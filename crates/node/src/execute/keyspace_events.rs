@@ -33,7 +33,7 @@ impl Executor<'_> {
     }
 
     /// Ends [`Executor::held_lookups`], and counts them if their commands `stand`.
-    pub(super) fn release_lookups(&mut self, stand: bool) {
+    pub(crate) fn release_lookups(&mut self, stand: bool) {
         if let Some(mut held) = self.held_lookups.take().filter(|_| stand) {
             held.count_in(self.stats);
         }

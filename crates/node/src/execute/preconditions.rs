@@ -1,9 +1,9 @@
 //! Whether a command may run as one step, now that the mutexes of its partitions are held.
 
-use crate::base::transaction_id::Mode;
 use crate::execute::Executor;
 use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, AccessState, Blocker, LockedState, Refusal, State, serving};
+use crate::transaction::locks::Mode;
 use crate::wire::Route;
 use commands::table::{KeyFlags, ValueFrom};
 use commands::{Args, Command, Flags, cross_shard};
@@ -100,7 +100,7 @@ impl Executor<'_> {
 
     /// Whether a command would copy more than one step may.
     #[inline]
-    pub(super) fn needs_parts(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> bool {
+    pub(crate) fn needs_parts(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> bool {
         command.value_from != ValueFrom::Arguments
             && self.copied_bytes(states, command, args) > self.shared.memory.usage.whole_bytes_max()
     }

@@ -3,11 +3,11 @@
 //! Within a partition the log's order does that. A request on several must hold its locks until what it has
 //! read or written is confirmed, and only a transaction can (docs/design/0027-replica-reads.md).
 
-use crate::base::transaction_id::Mode;
 use crate::base::{Counter, Owner, ReplyTo};
 use crate::execute::Executor;
 use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, LockedState, State};
+use crate::transaction::locks::Mode;
 use commands::{Args, Command};
 
 impl Executor<'_> {
@@ -39,7 +39,7 @@ impl Executor<'_> {
     }
 
     /// Whether a transaction must wait for an earlier write to a key that it has locked. This worker is woken.
-    pub(super) fn awaits_readers(&self, state: &mut State, lock: LockName) -> bool {
+    pub(crate) fn awaits_readers(&self, state: &mut State, lock: LockName) -> bool {
         let Some(counter) = state.unseen_write_under(lock, self.now) else { return false };
         state.wait_for(counter, ReplyTo { owner: Owner::Retry, ..self.reply_to }, false)
     }

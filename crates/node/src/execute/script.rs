@@ -20,10 +20,10 @@ pub(crate) use self::suspended::{Called, Interpreters, Question, Start, Suspende
 
 use self::host::ScriptHost;
 use crate::base::KeyLocation;
-use crate::base::script_caller::Caller;
 use crate::execute::{Executed, Executor};
 use crate::partition::{Refusal, State};
 use crate::shared::{DIGEST_CHARS, Shared};
+use crate::users::script_caller::Caller;
 use crate::wire::Route;
 use ::scripting::{Engine, Flags, Host, Libraries, Library, Refusal as Refused, Script, Settings};
 use commands::table::Scripted;

@@ -4,8 +4,8 @@
 
 use super::invalidation::PassReport;
 use super::{Executed, Executor};
-use crate::base::transaction_id::Mode;
 use crate::partition::{ALL_KEYS, Refusal, State};
+use crate::transaction::locks::Mode;
 use crate::wire::Route;
 use smallvec::SmallVec;
 use stdx::planted;

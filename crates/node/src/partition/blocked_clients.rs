@@ -22,10 +22,10 @@ mod queue;
 mod tests;
 
 use self::queue::{Queue, Reservation, SWEEPS_MAX, View};
-use crate::base::transaction_id::Mode;
 use crate::base::{Owner, ReplyTo, SlabId, TransactionId, Wake};
 use crate::partition::State;
 use crate::partition::running_invalidations::Target;
+use crate::transaction::locks::Mode;
 use commands::context::{TOUCHED_ALL, Touched};
 use commands::table::{Blocking, Take};
 use commands::{Args, Properties};

@@ -2,7 +2,7 @@
 
 use crate::base::{Counter, Stats};
 use crate::partition::State;
-use crate::partition::branch::Branch;
+use crate::transaction::partition::branch::Branch;
 use commands::context::Touched;
 use commands::events::Event;
 use effect::{Attributes, Cause, Effect, Elements, INVALIDATED, Kind};

@@ -6,9 +6,9 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
-use super::backlog::Backlog;
+use crate::followers::backlog::Backlog;
+use crate::memory::partition::data_meter::DataMeter;
 use crate::partition::completions::Completions;
-use crate::partition::data_meter::DataMeter;
 use crate::partition::unpersisted::Unpersisted;
 use crate::partition::watched_keys::Watches;
 use crate::partition::{Copying, Kept};

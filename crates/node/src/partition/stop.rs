@@ -54,7 +54,7 @@ impl fmt::Display for Violation {
 impl State {
     /// Stops the partition, and discards whatever has not been logged yet.
     #[cold]
-    pub(super) fn stop(&mut self, violation: Violation) -> PartitionStopped {
+    pub(crate) fn stop(&mut self, violation: Violation) -> PartitionStopped {
         self.role = match std::mem::replace(&mut self.role, Role::None) {
             Role::Primary(primary) => {
                 // A primary that stops as it takes over has no peers yet. So a record that is corrupt in

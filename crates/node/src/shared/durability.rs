@@ -18,7 +18,7 @@ use stdx::{Epoch, PartitionId, Seq, Wall, planted};
 pub(crate) struct Durability {
     pub(crate) journal: RwLock<Option<Arc<dyn Journal>>>,
     /// Whether there is one; reading this takes no lock.
-    pub(super) has_journal: AtomicBool,
+    pub(crate) has_journal: AtomicBool,
     /// Answers to primaries that wait for the disk, in the order of their positions.
     held_answers: Mutex<VecDeque<HeldAnswer>>,
     pub(super) awaiting: Arc<Awaiting>,

@@ -2,8 +2,8 @@
 
 use crate::base::lease::Lease;
 use crate::base::platform::Platform;
-use crate::base::stats::AllStats;
 use crate::base::{Counter, Delivery, Limits, ReleasedBy, ReplyTo};
+use crate::observation::base::stats::AllStats;
 use crate::partition::PartitionLocks;
 use crate::shared::Waker;
 use crate::shared::lease::Serving;

@@ -1,8 +1,8 @@
 //! The public methods that only call one of the subjects.
 
+use crate::cuts::Recovery;
+use crate::followers::checkpoints::BackupStats;
 use crate::shared::Waker;
-use crate::shared::backup::BackupStats;
-use crate::shared::cuts::Recovery;
 use crate::shared::{Reservation, Shared};
 use cluster::balance::MemoryReport;
 use cluster::map::{LogEnd, SaveCommand};

@@ -13,9 +13,9 @@
 //!
 //! The frame's routes name the partitions concerned. A reply that begins with `-` is a link error.
 
-use crate::base::transaction_id::Mode;
 use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::partition::{Blocker, Votes};
+use crate::transaction::locks::Mode;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;

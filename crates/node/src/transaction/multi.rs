@@ -1,7 +1,7 @@
 //! How a transaction and the tokens of WATCH travel between nodes.
 
-use crate::base::transaction_id::Mode;
 use crate::partition::WatchToken;
+use crate::transaction::locks::Mode;
 use crate::wire::frame::Argv;
 use crate::wire::multi::WireCommand;
 use commands::server::standby::announces_deletions;

@@ -16,9 +16,9 @@ pub(crate) use self::each::EmptyParts;
 
 use super::message::Action;
 use super::round::Slot;
-use crate::base::transaction_id::Mode;
 use crate::base::{ScanPlan, merge_parts};
 use crate::shared::{Routing, Shared};
+use crate::transaction::locks::Mode;
 use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
 use commands::cross_shard;

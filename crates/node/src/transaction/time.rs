@@ -6,7 +6,7 @@
 //!
 //! `TIME` needs one value for all. So the first script that asks locks its declared keys, and gets the latest of
 //! its participants' clocks. That is no earlier than the `TIME` of any script that has used their partitions
-//! before (`partition::history`).
+//! before (`transaction::partition::history`).
 //!
 //! A key that is locked later must not contradict that time. Its primary refuses the lock if the transaction
 //! has waited long for it, if the key has expired since, or if it was written after the `TIME`. The transaction

@@ -1,7 +1,8 @@
 //! What must hold for any bytes on a link. Tests and the fuzz target `link_frame` call it.
 
 use super::frame::{decode, decode_single_key};
-use super::{Frame, Received, Scope, cuts};
+use super::{Frame, Received, Scope};
+use crate::cuts;
 
 /// Decodes a frame, and returns whether the shortcut for single keys takes it. Panics if that disagrees with the
 /// general decoder.
@@ -9,7 +10,7 @@ pub fn check_frame_decoders(bytes: &[u8]) -> bool {
     let decoded = decode(bytes);
     if let Ok(Some((Frame::Cuts(kind, body), _))) = decoded {
         // Both results are answers; only a panic is a fault.
-        let _ = cuts::Message::decode(kind, body);
+        let _ = cuts::wire::Message::decode(kind, body);
     }
     let Some((single, len)) = decode_single_key(bytes) else { return false };
     let Ok(Some((Frame::Request { id, era, routes, message: Received::Command(request), .. }, whole))) =

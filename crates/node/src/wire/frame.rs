@@ -26,9 +26,10 @@ pub(crate) use self::decode::{decode, decode_single_key};
 use crate::base::ArgvIter;
 use crate::base::RequestId;
 pub(crate) use crate::base::argv::Argv;
+use crate::memory;
+use crate::observation::wire::timing;
 use crate::wire::message::code::KEYS;
-use crate::wire::timing;
-use crate::wire::{Received, Request, RequestRef, Scope, changes, credit, replica_reads};
+use crate::wire::{Received, Request, RequestRef, Scope, changes, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
@@ -92,7 +93,7 @@ pub(crate) enum Status {
     Throttled = 5,
     /// No answer yet: memory is reserved for a long request whose head has arrived; send the rest.
     Proceed = 6,
-    /// No answer yet: the body lists commands that the request has run ([`crate::wire::calls`]).
+    /// No answer yet: the body lists commands that the request has run ([`crate::observation::wire::calls`]).
     Calls = 7,
 }
 
@@ -201,12 +202,12 @@ pub(crate) enum Frame<'a> {
     /// About keys that have changed.
     Changes(changes::Message<'a>),
     /// About a replica's memory budget.
-    Credit(credit::Message),
+    Credit(memory::wire::Message),
     /// About reads at replicas.
     ReplicaReads(replica_reads::Message<'a>),
     /// About latency.
     Timing(timing::Message),
-    /// A [`super::cuts::Message`]: its kind and its body.
+    /// A [`crate::cuts::wire::Message`]: its kind and its body.
     Cuts(u8, &'a [u8]),
 }
 

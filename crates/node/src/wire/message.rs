@@ -3,12 +3,12 @@
 //! On a link each is a code and a list of arguments (docs/formats/links.md). Only [`encode`] and [`decode`]
 //! know where a field stands in that list.
 
-pub(super) mod decode;
+pub(crate) mod decode;
 pub(super) mod encode;
 
 use crate::base::channels::Channels;
 use crate::base::{Argv, TransactionId};
-use crate::wire::backup::Order;
+use crate::followers::wire::backup::Order;
 use crate::wire::query::Query;
 use crate::wire::{Request, RequestRef};
 use commands::acl::Refused;
@@ -69,14 +69,14 @@ pub(crate) enum Message {
     Follow { subject: Subject, version: u64 },
     /// From a transaction's coordinator or participant to a participant: [`crate::transaction::message`].
     Transaction(Argv),
-    /// About a checkpoint: [`crate::wire::backup`].
+    /// About a checkpoint: [`crate::followers::wire::backup`].
     Backup { order: Order, checkpoint: TransactionId },
     /// To be logged by the primary of a forwarded HTTP request.
     Correlation(Correlation),
     /// About the node itself.
     Query(Query),
     /// From level 8: for the changes that a follower needs.
-    Pull(Box<super::feed::Pull>),
+    Pull(Box<crate::followers::wire::feed::Pull>),
     /// Its reply is discarded.
     Notice(Notice),
 }

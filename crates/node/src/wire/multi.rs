@@ -3,8 +3,8 @@
 //! The header is `database u8 | has a caller u8 | count u64`; the count includes the caller's arguments.
 
 use crate::base::Argv;
-use crate::base::script_caller::CallerDescription;
-use crate::wire::caller;
+use crate::users;
+use crate::users::script_caller::CallerDescription;
 use crate::wire::message::decode::u64_of;
 use commands::{Args, Command, FindError};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ pub(crate) struct WireCommand<'a> {
 impl<'a> WireCommand<'a> {
     #[inline]
     pub(crate) fn encode(db: u8, args: Args<'_>, caller: Option<&CallerDescription>, out: &mut Argv) {
-        let count = args.len() + caller.map_or(0, |_| caller::ARGUMENTS);
+        let count = args.len() + caller.map_or(0, |_| users::wire::ARGUMENTS);
         let mut header = [db, u8::from(caller.is_some()), 0, 0, 0, 0, 0, 0, 0, 0];
         header[2..].copy_from_slice(&(count as u64).to_le_bytes());
         out.push(&header);
         args.as_slice().iter().for_each(|argument| out.push(argument));
         if let Some(caller) = caller {
-            caller::encode(caller, out);
+            users::wire::encode(caller, out);
         }
     }
 
@@ -39,7 +39,7 @@ impl<'a> WireCommand<'a> {
         let arguments = rest.split_off(..usize::try_from(u64_of(count)?).ok()?)?;
         let (argv, caller) = match has_caller {
             0 => (arguments, None),
-            _ => caller::split_off(arguments).map(|(own, caller)| (own, Some(caller)))?,
+            _ => users::wire::split_off(arguments).map(|(own, caller)| (own, Some(caller)))?,
         };
         (!argv.is_empty()).then(|| WireCommand {
             db: *db,

@@ -1,7 +1,7 @@
 //! A command as it waits or travels to another node: its arguments, and how to run it.
 
-use crate::base::script_caller::CallerDescription;
 use crate::base::{Argv, ArgvIter};
+use crate::users::script_caller::CallerDescription;
 use crate::wire::Route;
 use commands::table::lookup;
 use commands::{Args, Command};

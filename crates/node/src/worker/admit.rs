@@ -1,17 +1,16 @@
 //! The worker's side of [admission](crate::admit): it evicts for writes, and counts and logs what is rejected.
 
-pub(crate) mod acl;
 pub(crate) mod stores;
 
 use crate::admit;
 use crate::admit::{Client, Entrance, NotAdmitted, Source, pause};
 use crate::base::{Owner, SlabId};
+use crate::memory::worker::LimitEnforcer;
 use crate::wire::{Message, Scope};
 use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer_error;
 use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
-use crate::worker::eviction::LimitEnforcer;
 use crate::worker::parse::Argv;
 use crate::worker::queues::Queues;
 use crate::worker::request::log_denial;

@@ -11,12 +11,12 @@ pub(crate) mod wait;
 use self::wait::Wait;
 use crate::base::local_call::PostedCall;
 use crate::base::{Owner, ReplyTo, Slab, SlabId};
+use crate::observation::worker as observe;
+use crate::observation::worker::Timeline;
 use crate::partition::WatchToken;
 use crate::transaction::Watched;
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;
-use crate::worker::observe;
-use crate::worker::observe::Timeline;
 use crate::worker::queues::Queues;
 use commands::session::Selection;
 use std::collections::VecDeque;
@@ -56,7 +56,7 @@ pub(crate) struct Caller {
     pub(crate) respond: Box<dyn FnOnce(Vec<u8>) + Send>,
     /// Whether the caller has its own memory for a large reply from another node; else it is reserved here.
     pub(crate) has_room: bool,
-    pub(crate) reservation: Option<crate::shared::memory::Reservation>,
+    pub(crate) reservation: Option<crate::memory::usage::Reservation>,
 }
 
 impl Clients {
@@ -104,7 +104,7 @@ impl Clients {
         self.connections.remove(conn_id)?
     }
 
-    pub(super) fn ids(&self) -> Vec<SlabId> {
+    pub(crate) fn ids(&self) -> Vec<SlabId> {
         self.connections.keys()
     }
 

@@ -10,14 +10,14 @@ pub(crate) mod order;
 
 use self::flow::Flow;
 use self::order::{Grouping, Pending};
-use crate::admit::acl;
 use crate::base::{Invalidation, Queued, SlabId};
+use crate::observation::worker as observe;
+use crate::observation::worker::{Progress, Timeline};
 use crate::shared::pipe::{Channel, PipeClosed};
 use crate::transaction::Watched;
+use crate::users::admit::acl;
 use crate::worker::env::Env;
 use crate::worker::env::pressure::OVER_BUDGET_BYTES;
-use crate::worker::observe;
-use crate::worker::observe::{Progress, Timeline};
 use crate::worker::request::log_denial;
 use commands::acl::{Denial, LogContext};
 use commands::session::{Buffers, ReplyMode, Selection, Session};

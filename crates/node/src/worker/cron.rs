@@ -1,10 +1,9 @@
 //! Background work between turns: expiry, defragmentation, compression and indexing.
 
-pub(super) mod accesses;
-mod defrag;
 mod expiry;
 
 use self::expiry::Expiry;
+use crate::memory::worker::defrag::Defragmenter;
 use crate::worker::env::Env;
 use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
@@ -14,7 +13,7 @@ use stdx::Mono;
 #[derive(Default)]
 pub(crate) struct Cron {
     expiry: Expiry,
-    defragmenter: defrag::Defragmenter,
+    defragmenter: Defragmenter,
     /// When compression is due, and whether that is worth waking an idle worker.
     compress_at: Mono,
     is_compressing: bool,

@@ -32,7 +32,7 @@ impl DeferredCommands {
     }
 
     /// Adds a command that another node has returned. `is_reordered`: its connection may have later ones here.
-    pub(super) fn take_back(&mut self, deferred: Deferred, is_reordered: bool) {
+    pub(crate) fn take_back(&mut self, deferred: Deferred, is_reordered: bool) {
         self.is_unsorted |= is_reordered;
         self.commands.push_back(deferred);
     }

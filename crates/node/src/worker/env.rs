@@ -4,8 +4,8 @@ pub(crate) mod pressure;
 
 use crate::admit::NodeView;
 use crate::base::{Counter, Limits, Owner, ReplyTo, SlabId};
+use crate::memory::Memory;
 use crate::partition::PartitionLocks;
-use crate::shared::all_memory::Memory;
 use crate::shared::local_node::LocalNode;
 use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Routing, Shared, Waker};
@@ -22,26 +22,26 @@ pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
 
 /// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
 pub(crate) struct Env {
-    pub(super) index: usize,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) index: usize,
+    pub(crate) shared: Arc<Shared>,
     /// The parts of `shared` that every request needs.
-    pub(super) node: Arc<LocalNode>,
-    pub(super) memory: Memory,
-    pub(super) partition_locks: Arc<PartitionLocks>,
-    pub(super) routing: Arc<Routing>,
-    pub(super) limits: Limits,
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) memory: Memory,
+    pub(crate) partition_locks: Arc<PartitionLocks>,
+    pub(crate) routing: Arc<Routing>,
+    pub(crate) limits: Limits,
     /// The configuration version that `limits` was read from.
     pub(super) limits_version: u64,
-    pub(super) now: Mono,
-    pub(super) wall: Wall,
-    pub(super) random: Random,
+    pub(crate) now: Mono,
+    pub(crate) wall: Wall,
+    pub(crate) random: Random,
     /// When this turn began; `now` advances during the turn.
-    pub(super) turn_began: Mono,
+    pub(crate) turn_began: Mono,
     /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
-    pub(super) is_over_budget: bool,
-    pub(super) input_bytes_max: usize,
+    pub(crate) is_over_budget: bool,
+    pub(crate) input_bytes_max: usize,
     /// The traffic of this worker, in bytes, at which the next check is due.
-    pub(super) pressure_due_at: u64,
+    pub(crate) pressure_due_at: u64,
     /// Clients have read keys of this node's replicas lately, so prefetching those pays.
     pub(super) reads_replicas: bool,
     /// Until then, a reply of this worker may wait for the messages of its script or MULTI.

@@ -9,10 +9,10 @@
 //! | a change of a store, and STORE commands behind it | the same: it would wait for its own transaction |
 //! | any other (HELLO, CLIENT, CONFIG, INFO) | there too, while the transaction pauses with its keys locked |
 
-use crate::base::script_caller::CallerDescription;
 use crate::base::{Argv, Queued, SlabId};
 use crate::transaction::Watched;
 use crate::transaction::multi::{encode_watches, is_publish, split_array};
+use crate::users::script_caller::CallerDescription;
 use crate::wire::multi::WireCommand;
 use commands::session::Session;
 use commands::table::Group;

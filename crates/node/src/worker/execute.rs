@@ -6,19 +6,18 @@ mod multi;
 mod notices;
 pub(crate) mod replica_reads;
 mod scripts;
-mod search;
 pub(crate) mod stale_reads;
 pub(crate) mod watch;
 
 use crate::base::errors::STOPPED;
-use crate::base::transaction_id::Mode;
 use crate::base::{Delivery, ReplyTo, unconfirmed, wakes};
 use crate::execute::{Executed, Executor};
+use crate::memory::worker::LimitEnforcer;
+use crate::memory::worker::store_memory::admit_to_store;
 use crate::partition::Refusal;
+use crate::transaction::locks::Mode;
 use crate::wire::{Route, Scope};
 use crate::worker::env::Env;
-use crate::worker::eviction::LimitEnforcer;
-use crate::worker::eviction::store_memory::admit_to_store;
 use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
 use crate::worker::request::only_reads;
@@ -31,11 +30,11 @@ use stdx::Random;
 
 /// Runs requests on this node's partitions. It routes nothing, and knows no connection or link.
 pub(crate) struct LocalRunner<'w> {
-    pub(super) env: &'w mut Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) notify: &'w mut Notifications,
-    pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) enforcer: &'w mut LimitEnforcer,
+    pub(crate) env: &'w mut Env,
+    pub(crate) queues: &'w mut Queues,
+    pub(crate) notify: &'w mut Notifications,
+    pub(crate) scripts: &'w mut ScriptRuns,
+    pub(crate) enforcer: &'w mut LimitEnforcer,
 }
 
 impl LocalRunner<'_> {

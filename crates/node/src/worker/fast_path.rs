@@ -4,8 +4,8 @@ mod batch;
 pub(crate) mod peer_batch;
 
 use self::batch::replies::Replies;
+use crate::memory::worker::LimitEnforcer;
 use crate::worker::env::Env;
-use crate::worker::eviction::LimitEnforcer;
 use crate::worker::parse::ParsedBatch;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;

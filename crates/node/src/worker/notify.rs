@@ -38,12 +38,12 @@ pub(crate) struct Notifications {
 
 /// Decides which tracking clients get invalidations, and writes those.
 pub(crate) struct Notifier<'w> {
-    pub(super) notify: &'w mut Notifications,
-    pub(super) env: &'w Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) clients: &'w mut Clients,
-    pub(super) peers: &'w mut PeerLinks,
-    pub(super) fan_outs: &'w FanOuts,
+    pub(crate) notify: &'w mut Notifications,
+    pub(crate) env: &'w Env,
+    pub(crate) queues: &'w mut Queues,
+    pub(crate) clients: &'w mut Clients,
+    pub(crate) peers: &'w mut PeerLinks,
+    pub(crate) fan_outs: &'w FanOuts,
 }
 
 impl Notifications {

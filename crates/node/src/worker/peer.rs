@@ -3,7 +3,6 @@
 pub(crate) mod batching;
 mod calls;
 mod cancel;
-mod credit;
 
 pub(crate) mod forwarder;
 pub(crate) mod forwards;
@@ -14,7 +13,6 @@ pub(crate) mod missed_messages;
 mod read_leases;
 pub(crate) mod request_ids;
 pub(crate) mod requests;
-pub(crate) mod timing;
 pub(crate) mod waiting_clients;
 
 use self::batching::Batching;
@@ -22,8 +20,8 @@ use self::forwarder::Peers;
 use self::links::Link;
 use self::messages_at_risk::Announcements;
 use self::missed_messages::Missed;
-use self::timing::Probes;
 use crate::base::{ReplyTo, Slab, SlabId};
+use crate::observation::worker::peer::Probes;
 use crate::wire::{Message, Route};
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;
@@ -42,7 +40,7 @@ pub(crate) struct PeerLinks {
     pub(crate) forwards: Slab<Forward>,
     pub(crate) ids: request_ids::RequestIds,
     pub(crate) batching: Batching,
-    probes: Probes,
+    pub(crate) probes: Probes,
     /// Per connection, the number of in-flight parts of split commands.
     parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.

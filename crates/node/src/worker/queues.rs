@@ -2,15 +2,15 @@
 
 use crate::base::{Delivery, IdHasher, Outgoing, Owner, ReplyTo, SlabId};
 use crate::execute::{NodeHost, ReplyRoom};
+use crate::observation::wire::calls::Calls;
+use crate::observation::worker::Observer;
 use crate::partition::{Blocker, State};
 use crate::shared::Mail;
 use crate::wire::Request;
-use crate::wire::calls::Calls;
 use crate::wire::query::SubscriptionChange;
 use crate::wire::replica_reads::Ask;
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
-use crate::worker::observe::Observer;
 use crate::worker::request::log_denial;
 use commands::acl::Refused;
 use std::collections::{HashMap, VecDeque};
@@ -20,10 +20,10 @@ use stdx::{NodeId, PartitionId};
 /// Work that is due in this turn or the next. Parts of a worker queue it instead of calling each other.
 #[derive(Default)]
 pub(crate) struct Queues {
-    pub(crate) searches: super::searches::Searches,
+    pub(crate) searches: crate::search::worker::Searches,
     pub(super) flush: Vec<Flush>,
-    pub(super) deliveries: VecDeque<(ReplyTo, Delivery)>,
-    pub(super) to_replicate: Vec<PartitionId>,
+    pub(crate) deliveries: VecDeque<(ReplyTo, Delivery)>,
+    pub(crate) to_replicate: Vec<PartitionId>,
     /// Buffer for the recipients of committed replies, reused for every link.
     pub(super) released: Vec<ReplyTo>,
     /// Connections and links with work left over from this turn, and from the previous one.
@@ -34,11 +34,11 @@ pub(crate) struct Queues {
     /// Connections to process again.
     pub(super) ready: Vec<SlabId>,
     /// Messages for subscribers on this node.
-    pub(super) outgoing: Vec<Outgoing>,
+    pub(crate) outgoing: Vec<Outgoing>,
     /// Partitions in which locks that this worker waits for were released.
     pub(super) unlocked: Vec<PartitionId>,
     /// Deferred requests are retried before the turn ends.
-    pub(super) should_retry: bool,
+    pub(crate) should_retry: bool,
     /// The lock that blocked the last request tried, if any.
     pub(super) blocker: Option<Blocker>,
     /// Set while a deferred read runs.
@@ -50,12 +50,12 @@ pub(crate) struct Queues {
     /// ACL denials in scripts, for the nodes at the other end of these links to log.
     pub(super) denials: Vec<(SlabId, Refused)>,
     /// The commands that the running script or MULTI has called.
-    pub(super) calls: Calls,
-    pub(super) observer: Observer,
+    pub(crate) calls: Calls,
+    pub(crate) observer: Observer,
     /// Requests for read leases, and reads that replicas have answered.
     pub(super) for_primaries: ForPrimaries,
     /// Requests to many nodes that are to be started.
-    pub(super) fan_outs: Vec<FanOut>,
+    pub(crate) fan_outs: Vec<FanOut>,
     /// Those that have no part left to wait for.
     pub(super) ended_fan_outs: Vec<SlabId>,
     /// Subscriptions that have begun or ended.

@@ -5,8 +5,10 @@ pub(crate) mod fan_out;
 
 use self::fan_out::deliver_to_fan_out;
 use crate::base::{Counter, Delivery, Owner, ReleasedBy, ReplyTo, SlabId};
+use crate::observation::worker as observe;
 use crate::shared::Mail;
 use crate::wire::Status;
+use crate::worker::Worker;
 use crate::worker::clients::Clients;
 use crate::worker::env::Env;
 use crate::worker::peer::{Forward, PeerLinks};
@@ -15,7 +17,6 @@ use crate::worker::route::blocking::deliver_to_blocked;
 use crate::worker::route::notes::{charge_wait, pass_notes};
 use crate::worker::route::reroute::is_unanswered;
 use crate::worker::route::reroute::take_response;
-use crate::worker::{Worker, observe};
 use smallvec::SmallVec;
 use stdx::NodeId;
 

@@ -1,7 +1,7 @@
 //! A command on its way through a worker, and what becomes of it.
 
-use crate::base::script_caller::CallerDescription;
 use crate::base::{KeyLocation, ReplyTo, denied};
+use crate::users::script_caller::CallerDescription;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::env::Env;

@@ -21,8 +21,7 @@ pub(crate) mod redirect;
 pub(crate) mod reroute;
 pub(crate) mod retry;
 mod scan;
-mod scatter;
-pub(crate) mod search;
+pub(crate) mod scatter;
 pub(crate) mod site;
 pub(crate) mod stores;
 
@@ -35,7 +34,9 @@ use self::scan::attempt_scan;
 use self::scatter::{scatter_nodes, scatter_partitions};
 use crate::base::{CLUSTER_DOWN, Counter, NO_QUORUM, Owner, SlabId};
 use crate::partition::Refusal;
+use crate::search::worker::route::attempt_search;
 use crate::shared::Destination;
+use crate::transaction::worker::scheduling::Hints;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::admit::stores::pass_stores;
@@ -50,7 +51,6 @@ use crate::worker::request::{
     Invocation, Meta, Outcome, Routes, allows_replica_reads, only_reads, partitions_of, refuse,
 };
 use crate::worker::scripts::{script_of, whole};
-use crate::worker::transaction::scheduling::Hints;
 use commands::fast_op::Client;
 use commands::other_nodes::Question;
 use commands::table::{Scripted, lookup};
@@ -100,7 +100,7 @@ fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Opt
         return Some(outcome);
     }
     match (meta.scope, command.run) {
-        (Scope::Keys, Run::Search(op)) => search::attempt_search(worker, call, op, out),
+        (Scope::Keys, Run::Search(op)) => attempt_search(worker, call, op, out),
         (Scope::Partitions, Run::Search(_)) => scatter_partitions(worker, call, Merge::Concat, out),
         (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
             Ok(()) if command.has(Properties::INVALIDATES) => begin_invalidation(worker, call, out),

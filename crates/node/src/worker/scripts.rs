@@ -1,9 +1,10 @@
 //! A worker's script engine, and the checks of a script before it is routed.
 
-use crate::base::script_caller::{CallerDescription, Callers};
-use crate::base::{Queued, script_caller};
+use crate::base::Queued;
 use crate::execute::Runner;
 use crate::shared::DIGEST_CHARS;
+use crate::users::script_caller;
+use crate::users::script_caller::{CallerDescription, Callers};
 use crate::wire::frame::Argv;
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;

@@ -24,12 +24,12 @@ use stdx::Mono;
 
 /// Puts requests on links. It runs no command and handles no response.
 pub(crate) struct Sender<'w> {
-    pub(super) peers: &'w mut PeerLinks,
-    pub(super) env: &'w Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) notify: &'w mut Notifications,
-    pub(super) fan_outs: &'w FanOuts,
-    pub(super) blocking: &'w BlockedCommands,
+    pub(crate) peers: &'w mut PeerLinks,
+    pub(crate) env: &'w Env,
+    pub(crate) queues: &'w mut Queues,
+    pub(crate) notify: &'w mut Notifications,
+    pub(crate) fan_outs: &'w FanOuts,
+    pub(crate) blocking: &'w BlockedCommands,
 }
 
 impl Sender<'_> {

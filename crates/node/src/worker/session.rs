@@ -4,11 +4,12 @@ pub(crate) mod multi;
 pub(crate) mod watch;
 
 use crate::base::{Argv, Owner, SlabId};
+use crate::observation::worker as observe;
+use crate::worker::Worker;
 use crate::worker::clients::monitor::end_monitoring;
 use crate::worker::connection::{Connection, refresh_record};
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::AfterQuery;
-use crate::worker::{Worker, observe};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
 use commands::{Args, Command, Properties};

@@ -2,6 +2,7 @@
 //!
 //! Tests may use any module. What the parent itself defines belongs to no child.
 
+use super::layers::place;
 use super::modules::{Crate, Segments};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,7 +39,7 @@ pub(super) fn check(tree: &Crate) -> Vec<String> {
 }
 
 fn graph(tree: &Crate, parent: &[String]) -> Graph {
-    let child_of = |path: &[String]| path.strip_prefix(parent)?.first().cloned();
+    let child_of = |path: &[String]| place(tree, path).strip_prefix(parent)?.first().cloned();
     let mut graph = Graph::new();
     for (path, module) in &tree.modules {
         let Some(child) = child_of(path) else { continue };

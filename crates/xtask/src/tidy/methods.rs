@@ -1,5 +1,6 @@
 //! Where methods live, and how functions take their parameters. Tests are exempt from both rules.
 
+use super::layers::place;
 use super::modules::Crate;
 
 /// Inherent `impl` blocks that are neither in the module that defines their type nor below it.
@@ -7,15 +8,17 @@ pub(super) fn misplaced_impls(tree: &Crate) -> Vec<String> {
     let mut findings = Vec::new();
     for (path, module) in &tree.modules {
         for subject in module.impls.iter().filter(|subject| !subject.is_test) {
-            let place = format!("{}:{}: `impl {}`", module.file, subject.line, subject.path.join("::"));
+            let at = format!("{}:{}: `impl {}`", module.file, subject.line, subject.path.join("::"));
             match tree.resolve(path, &subject.path).as_deref() {
                 Some([home @ .., _]) if path.starts_with(home) => {}
+                // A subject may extend a type of the layer that it is in, but keeps its methods off `Shared`.
+                Some([home @ .., _]) if home != ["shared"] && place(tree, path).starts_with(home) => {}
                 Some([home @ .., _]) => {
-                    findings.push(format!("{place} outside its type's module `{}`", home.join("::")));
+                    findings.push(format!("{at} outside its type's module `{}`", home.join("::")));
                 }
                 // The type comes out of a macro: here, unless it was imported.
                 _ if subject.path.len() == 1 && !module.imports(&subject.path[0]) => {}
-                _ => findings.push(format!("{place} outside the module whose macro call defines its type")),
+                _ => findings.push(format!("{at} outside the module whose macro call defines its type")),
             }
         }
     }

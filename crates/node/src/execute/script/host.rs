@@ -6,9 +6,9 @@
 use super::Ran;
 use crate::admit::NodeView;
 use crate::base::KeyLocation;
-use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
-use crate::wire::calls::LastError;
+use crate::observation::wire::calls::LastError;
+use crate::transaction::locks::Mode;
 use commands::acl::{check_command, without_token};
 use commands::generic::sort;
 use commands::{Args, Command, Flags, Placed, Properties};

@@ -2,8 +2,8 @@
 
 use crate::admit::{self, Entrance, NodeView, NotAdmitted, Source};
 use crate::base::Published;
-use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
+use crate::users::script_caller::Caller;
 use commands::acl::{Refused, User};
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Command, ConnectionOp, FindError, Flags, Run};

@@ -1,8 +1,8 @@
 //! The time of scripts that run as one step. [`crate::transaction::time`] has the rules.
 
 use crate::execute::{Executor, LockSet};
-use crate::partition::history::LockedKey;
 use crate::partition::{ALL_KEYS, LockedState};
+use crate::transaction::partition::history::LockedKey;
 use commands::{Args, Command};
 use smallvec::SmallVec;
 use stdx::{PartitionId, Wall};

@@ -2,8 +2,8 @@
 
 use super::queue::{Queue, kind_of};
 use super::{Client, Place};
-use crate::partition::branch::Branch;
 use crate::partition::{LockName, State};
+use crate::transaction::partition::branch::Branch;
 use crate::wire::poll::Finding;
 use stdx::{Mono, Wall};
 

@@ -1,8 +1,8 @@
 //! The clients that are blocked on one key: which of them are woken, and which commands wait for those.
 
 use super::{Chain, Client, ClientKey, Intent, Place};
-use crate::base::transaction_id::Mode;
 use crate::base::{Owner, ReplyTo, TransactionId, Wake};
+use crate::transaction::locks::Mode;
 use commands::Properties;
 use effect::{Kind, StreamId};
 use smallvec::SmallVec;

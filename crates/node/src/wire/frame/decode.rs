@@ -4,11 +4,12 @@ use super::HAS_REQUEST_ID;
 use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
 use crate::base::ArgvIter;
 use crate::base::RequestId;
-use crate::wire::cuts;
-use crate::wire::timing;
+use crate::cuts;
+use crate::memory;
+use crate::observation::wire::timing;
 use crate::wire::{
-    FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes, credit,
-    message, replica_reads,
+    FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes, message,
+    replica_reads,
 };
 use protocol::Version;
 use smallvec::SmallVec;
@@ -90,14 +91,14 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             Frame::Replication { partition, message }
         }
         PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
-        kind @ (credit::USES..=credit::WANTS_TO_STOP | credit::HAS_GROWN) => {
-            Frame::Credit(credit::Message::decode(kind, reader.bytes)?)
+        kind @ (memory::wire::USES..=memory::wire::WANTS_TO_STOP | memory::wire::HAS_GROWN) => {
+            Frame::Credit(memory::wire::Message::decode(kind, reader.bytes)?)
         }
         kind @ replica_reads::SETTINGS..=replica_reads::ACCESSES => {
             Frame::ReplicaReads(replica_reads::Message::decode(kind, reader.bytes)?)
         }
         kind @ timing::PING..=timing::SPENT => Frame::Timing(timing::Message::decode(kind, reader.bytes)?),
-        kind @ (cuts::CLOCK | cuts::REPORT) => Frame::Cuts(kind, reader.bytes),
+        kind @ (cuts::wire::CLOCK | cuts::wire::REPORT) => Frame::Cuts(kind, reader.bytes),
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };
     Ok(Some((frame, len + 4)))

@@ -3,9 +3,10 @@
 use super::{Correlation, Message, Notice, Received, RenameMark, UNLESS_SET, code, subject_name};
 use crate::base::TransactionId;
 use crate::base::channels::Channels;
-use crate::wire::backup::Order;
+use crate::followers::wire::backup::Order;
+use crate::users;
 use crate::wire::query::{Query, RELAYED_SUBSCRIPTIONS};
-use crate::wire::{RequestRef, Scope, caller};
+use crate::wire::{RequestRef, Scope};
 use commands::Run;
 use commands::acl::{LogContext, Reason, Refused};
 use commands::agree::Subject;
@@ -39,7 +40,7 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
     let arguments: SmallVec<[&[u8]; 16]> = whole.argv().collect();
     let message = match (code, &arguments[..]) {
         (code::KEYS_WITH_CALLER, arguments) => {
-            let (own, caller) = caller::split_off(arguments)?;
+            let (own, caller) = users::wire::split_off(arguments)?;
             return Some(Received::Command(RequestRef { caller: Some(caller), ..command_of(whole, own)? }));
         }
         (code::RELAY, [_, _]) | (code::QUERY, [[RELAYED_SUBSCRIPTIONS], ..]) => return Some(Received::Relay),
@@ -68,7 +69,7 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
             command: text_of(command)?,
             from: text_of(from)?,
         }),
-        (code::PULL, [pull]) => Message::Pull(Box::new(crate::wire::feed::Pull::decode(pull)?)),
+        (code::PULL, [pull]) => Message::Pull(Box::new(crate::followers::wire::feed::Pull::decode(pull)?)),
         (code::QUERY, arguments) => Message::Query(Query::decode(arguments)?),
         (code::PUBLISHED | code::SHARD_PUBLISHED, pairs) if pairs.len().is_multiple_of(2) => {
             let messages = whole.to_request(&[]).argv;
@@ -128,6 +129,6 @@ pub(in crate::wire) fn u64_of(argument: &[u8]) -> Option<u64> {
     argument.try_into().ok().map(u64::from_le_bytes)
 }
 
-pub(in crate::wire) fn text_of(argument: &[u8]) -> Option<String> {
+pub(crate) fn text_of(argument: &[u8]) -> Option<String> {
     str::from_utf8(argument).ok().map(str::to_owned)
 }

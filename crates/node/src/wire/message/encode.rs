@@ -2,8 +2,9 @@
 
 use super::{Correlation, Message, Notice, RenameMark, UNLESS_SET, code, subject_name};
 use crate::base::Argv;
+use crate::users;
 use crate::wire::frame::{self, REQUEST, bits_of};
-use crate::wire::{Request, Route, Scope, caller};
+use crate::wire::{Request, Route, Scope};
 
 /// What a request frame says beside its message.
 #[derive(Clone, Copy)]
@@ -58,7 +59,7 @@ impl Message {
             Message::Command(Request { scope, caller: None, .. }) => code_of(*scope),
             Message::Command(Request { scope, caller: Some(caller), .. }) => {
                 debug_assert_eq!(*scope, Scope::Keys, "only a script has a caller");
-                caller::encode(caller, tail);
+                users::wire::encode(caller, tail);
                 code::KEYS_WITH_CALLER
             }
             Message::Await { blocked_at, .. } => {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::base::channels::AtRisk;
-use crate::base::script_caller::CallerDescription;
+use crate::users::script_caller::CallerDescription;
 use crate::wire::multi::WireCommand;
 use crate::wire::query::{SubscriptionChange, WatchRenewal};
 use crate::wire::{Envelope, Frame, Route, Scope, frame};

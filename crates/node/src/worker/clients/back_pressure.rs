@@ -1,4 +1,4 @@
-//! Backpressure on the clients that exhaust the transit memory budget ([`crate::shared::memory`]).
+//! Backpressure on the clients that exhaust the transit memory budget ([`crate::memory::usage`]).
 //!
 //! - A client with unread replies runs no further command. One that reads nothing may be sending a whole
 //!   pipeline first: its commands run while half of the budget is free, and after that its input is only

@@ -1,9 +1,9 @@
 //! Callers inside the process that wait for their replies.
 
 use crate::base::{Delivery, SlabId, local_call, unconfirmed};
+use crate::observation::worker as observe;
 use crate::worker::clients::{Caller, Clients};
 use crate::worker::env::Env;
-use crate::worker::observe;
 use crate::worker::queues::Queues;
 
 impl Caller {

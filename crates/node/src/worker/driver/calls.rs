@@ -3,15 +3,16 @@
 use crate::admit::{Entrance, NotAdmitted, Source};
 use crate::base::local_call::PostedCall;
 use crate::base::{Delivery, Owner, SlabId};
+use crate::observation::worker as observe;
+use crate::observation::worker::{Progress, Ran, Shown, Timeline};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Request;
+use crate::worker::Worker;
 use crate::worker::admit::{admit_command, find_command};
 use crate::worker::clients::Caller;
-use crate::worker::observe::{Progress, Ran, Shown, Timeline};
 use crate::worker::reply::deliver;
 use crate::worker::request::{Invocation, Outcome, new_meta, only_reads};
 use crate::worker::route::submit;
-use crate::worker::{Worker, observe};
 use commands::Args;
 use commands::acl::without_token;
 use protocol::Reply;

@@ -1,8 +1,8 @@
 //! The event loop's interface to links, and the frames that arrive on them.
 
 use crate::base::{Counter, Delivery, KeyLocation, ReleasedBy, ReplyTo, SlabId};
+use crate::cuts;
 use crate::shared::Reservation;
-use crate::wire::cuts;
 use crate::wire::{Frame, RESPONSE_HEADER_BYTES, Received, SingleKeyRequest, Status, changes, frame};
 use crate::worker::Worker;
 use crate::worker::commit::attach_peers;
@@ -271,7 +271,7 @@ fn handle_frame<'a>(
             }
         }
         Frame::Cuts(kind, body) => {
-            worker.peers.take_cuts(&worker.env, link_id, peer, cuts::Message::decode(kind, body));
+            worker.peers.take_cuts(&worker.env, link_id, peer, cuts::wire::Message::decode(kind, body));
         }
         Frame::Credit(message) => {
             handle_run(worker, link_id, peer, run, released);

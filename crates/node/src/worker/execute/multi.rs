@@ -2,15 +2,15 @@
 
 use crate::base::OUT_OF_MEMORY;
 use crate::base::Owner;
-use crate::base::script_caller::Caller;
-use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Executor, LockSet, NodeHost, ScriptCall};
+use crate::memory::worker::store_memory::admit_to_store;
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
+use crate::transaction::locks::Mode;
 use crate::transaction::multi::{WirePlan, is_publish};
+use crate::users::script_caller::Caller;
 use crate::wire::Route;
 use crate::wire::multi::WireCommand;
-use crate::worker::eviction::store_memory::admit_to_store;
 use crate::worker::execute::LocalRunner;
 use crate::worker::request::Invocation;
 use commands::transaction::EXEC_REFUSED;

@@ -1,8 +1,8 @@
 //! Takes the events, messages and settings that other nodes send.
 
+use crate::observation::wire::calls::row_of;
 use crate::shared::Mail;
 use crate::wire::Notice;
-use crate::wire::calls::row_of;
 use crate::wire::frame::Argv;
 use crate::worker::env::Env;
 use crate::worker::execute::LocalRunner;

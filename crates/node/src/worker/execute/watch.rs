@@ -1,12 +1,12 @@
 //! WATCH at the primary: the tokens that EXEC compares, and their renewal.
 
 use crate::base::ReplyTo;
-use crate::base::transaction_id::Mode;
 use crate::execute::Executed;
 use crate::partition::LockName;
 use crate::partition::serving::check_available;
 use crate::partition::{Refusal, State, WatchToken};
 use crate::transaction::encode_token;
+use crate::transaction::locks::Mode;
 use crate::wire::Route;
 use crate::wire::query::WatchRenewal;
 use crate::worker::env::Env;

@@ -73,7 +73,7 @@ pub(crate) enum AfterQuery {
     Invalidated { client: SlabId, target: u64 },
     /// A WAIT or WAITAOF goes on.
     Wait(ReplyTo),
-    /// A round of [`crate::shared::store_limits`] ends.
+    /// A round of [`crate::memory::store_limits`] ends.
     Usage,
     /// The other nodes have reported their `CLIENT PAUSE`.
     Pause { requested_at: Mono },
@@ -95,7 +95,7 @@ pub(crate) struct Searching {
     pub(crate) index: u64,
     pub(crate) schema: std::sync::Arc<search::Schema>,
     pub(crate) parsed: Option<search::Request>,
-    pub(crate) phase: crate::wire::search::Phase,
+    pub(crate) phase: crate::search::wire::Phase,
     /// `Some` while the part is the deletion of the keys that were found.
     pub(crate) has_more_keys: Option<bool>,
 }

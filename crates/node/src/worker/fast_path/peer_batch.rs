@@ -10,6 +10,8 @@
 
 use crate::base::Completion;
 use crate::base::{Cause, Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
+use crate::observation::worker::Tally;
+use crate::observation::worker::peer::REPORTED_NANOS_MIN;
 use crate::partition::{CachedGuard, HeldAnswer};
 use crate::shared::senders::KnownSender;
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
@@ -17,11 +19,9 @@ use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::connection::{PendingReply, RepliesToCome};
 use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::batch::{BatchRunner, CommandResult};
-use crate::worker::observe::Tally;
 use crate::worker::peer::links::outbox::whole_bytes_max;
 use crate::worker::peer::links::{Link, LinkPeer};
 use crate::worker::peer::requests::{GatedReply, SCRATCH_KEEP_BYTES};
-use crate::worker::peer::timing::REPORTED_NANOS_MIN;
 use crate::worker::request::orders_by_commit;
 use cluster::Role;
 use commands::fast_op::Client;

@@ -3,9 +3,9 @@
 //! The node that runs them reports them on the request's link, ahead of the reply.
 
 use crate::base::{Owner, ReplyTo, SlabId};
+use crate::observation::worker as observe;
 use crate::wire::Status;
 use crate::worker::env::Env;
-use crate::worker::observe;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use cluster::FeatureLevel;

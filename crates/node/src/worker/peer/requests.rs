@@ -2,13 +2,13 @@
 
 use crate::base::RequestId;
 use crate::base::{Delivery, IdHasher, Owner, ReplyTo, SlabId};
+use crate::observation::worker::peer::report;
 use crate::wire::{Route, Status, frame};
 use crate::worker::connection::PendingReply;
 use crate::worker::deferred::DeferredCommands;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::peer::links::outbox::whole_bytes_max;
-use crate::worker::peer::timing::report;
 use crate::worker::queues::Queues;
 use smallvec::SmallVec;
 use std::collections::hash_map::Entry;

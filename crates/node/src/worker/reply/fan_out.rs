@@ -1,8 +1,8 @@
 //! The end of an operation: its replies become one, or go to the code that begins its next phase.
 
 use crate::base::{Delivery, IN_DOUBT, SlabId, merge_parts};
+use crate::followers::worker::backup::backup_answered;
 use crate::worker::Worker;
-use crate::worker::backup::backup_answered;
 use crate::worker::fan_out::operations::Operation;
 use crate::worker::fan_out::then::Then;
 use crate::worker::reply::answers::take_answers;
@@ -58,10 +58,12 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Backup { connection, from } => {
             return backup_answered(worker, connection, from, parts.pop().unwrap_or_default());
         }
-        Then::Pull(connection) => return crate::worker::feed::pull_answered(worker, connection, parts),
+        Then::Pull(connection) => {
+            return crate::followers::worker::feed::pull_answered(worker, connection, parts);
+        }
         Then::Invalidation(state) => return invalidation_answered(worker, &state, reply_to, &parts),
         Then::Search(state) => {
-            return crate::worker::route::search::search_answered(worker, state, reply_to, parts);
+            return crate::search::worker::route::search_answered(worker, state, reply_to, parts);
         }
         Then::Exec(plan) => return finish_exec(worker, plan, reply_to, version, parts),
         Then::Answers(after) => {

@@ -28,12 +28,12 @@ use crate::shared::Destination;
 use crate::worker::blocked::Share;
 use crate::worker::blocked::poll::Polls;
 
+use crate::observation::worker::Note;
+use crate::users::worker::refusal_of_waiting;
 use crate::wire::{Message, Request, Scope};
 use crate::worker::Worker;
-use crate::worker::admit::acl::refusal_of_waiting;
 use crate::worker::blocked::lookups::{Lookup, ids_in, keys_to_look_up, lookups_of};
 use crate::worker::blocked::{Await, Blocked, By, End, State};
-use crate::worker::observe::Note;
 use crate::worker::request::{Invocation, Meta, Outcome, Routes, meta_of, partitions_of};
 use crate::worker::route::{attempt_routed, submit};
 use commands::Args;

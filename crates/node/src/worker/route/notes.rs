@@ -1,8 +1,8 @@
 //! Takes news of a request to where its latency is recorded: to its client, or to the node that sent it.
 
 use crate::base::{Cause, Owner, ReplyTo};
+use crate::observation::worker::Note;
 use crate::worker::Worker;
-use crate::worker::observe::Note;
 
 /// Passes on the queued notes. That comes before each delivery, which may end their request.
 #[inline(always)]

@@ -13,6 +13,7 @@ use crate::admit::script_flags::may_write;
 
 use crate::base::{Counter, Queued, SlabId};
 use crate::shared::Destination;
+use crate::transaction::worker::Transactions;
 use crate::worker::clients::back_pressure::is_backed_up;
 use crate::worker::connection::Connection;
 use crate::worker::connection::order::Grouping;
@@ -21,7 +22,6 @@ use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::request::{is_ordered, orders_by_commit};
-use crate::worker::transaction::Transactions;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use smallvec::SmallVec;
 use stdx::PartitionId;

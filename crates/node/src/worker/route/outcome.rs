@@ -1,10 +1,11 @@
 //! Hands what became of a command to its recipient: a reply, or a place that waits for one.
 
 use crate::base::{Cause, Owner, ReplyTo, SlabId};
+use crate::observation::worker as observe;
+use crate::worker::Worker;
 use crate::worker::connection::{Connection, PendingReply};
 use crate::worker::request::Outcome;
 use crate::worker::route::notes::charge_wait;
-use crate::worker::{Worker, observe};
 use commands::Command;
 use commands::session::ReplyMode;
 

@@ -2,8 +2,10 @@
 
 use crate::admit::{Entrance, NotAdmitted, Source};
 use crate::base::{Cause, Owner, ReplyTo, SlabId};
+use crate::observation::worker as observe;
 use crate::partition::Refusal;
 use crate::wire::{Received, RequestRef, Scope, Status};
+use crate::worker::Worker;
 use crate::worker::admit::admit_command;
 use crate::worker::admit::stores::agrees_with_routes;
 use crate::worker::completions::record_read;
@@ -14,7 +16,6 @@ use crate::worker::request::{Invocation, Meta, Outcome, only_reads, orders_by_co
 use crate::worker::route::outcome::pending_reply;
 use crate::worker::route::peer_messages::{serve_at_once, try_message};
 use crate::worker::route::run_here_for;
-use crate::worker::{Worker, observe};
 use commands::{Args, Command};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -270,7 +271,7 @@ pub(super) fn retry_for_link(
             link_id,
             id,
             Status::Done,
-            crate::partition::key_locks::locked_out(blocker),
+            crate::transaction::locks::locked_out(blocker),
         ),
         _ if is_over || worker.env.node.serving.is_cut_off() => {
             worker.peers.refuse_client(link_id, routes.client);

@@ -2,17 +2,18 @@
 
 use crate::admit::script_flags::may_write;
 use crate::base::{Cause, Counter, Delivery, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN};
+use crate::observation::worker as observe;
+use crate::observation::worker::Note;
 use crate::wire::{Message, Scope, Status};
+use crate::worker::Worker;
 use crate::worker::connection::order::Sent;
 use crate::worker::deferred::Deferred;
 use crate::worker::execute::stale_reads::needs_quorum;
-use crate::worker::observe::Note;
 use crate::worker::peer::Forward;
 use crate::worker::peer::forwards::is_for_client;
 use crate::worker::peer::request_ids::Tracking;
 use crate::worker::peer::request_ids::is_exactly_once;
 use crate::worker::route::notes::charge_wait;
-use crate::worker::{Worker, observe};
 use commands::Flags;
 use std::collections::HashMap;
 use stdx::{Mono, NodeId, planted};

@@ -3,12 +3,12 @@
 use super::order::writes;
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::execute::ReplyRoom;
-use crate::partition::key_locks::Blocker;
 use crate::partition::locked_out;
 use crate::shared::LARGE_BYTES;
+use crate::transaction::locks::Blocker;
+use crate::users::worker::{refresh_users, refusal_of_deferred};
 use crate::wire::{Message, Request, Scope};
 use crate::worker::Worker;
-use crate::worker::admit::acl::{refresh_users, refusal_of_deferred};
 use crate::worker::admit::is_held_by_pause;
 use crate::worker::admit::stores::route_again;
 use crate::worker::clients::Clients;

@@ -90,7 +90,7 @@ pub(super) fn scatter_nodes(
 }
 
 /// Partitions by their primaries, in their order; `None` if one has none.
-pub(super) fn shares_of(env: &Env, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
+pub(crate) fn shares_of(env: &Env, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
     let mut shares: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
     for &partition in partitions {
         shares.entry(env.routing.primary(partition)?).or_default().push(partition);

@@ -2,10 +2,10 @@
 //! no earlier write slip through afterwards, and holds the replies to `REPLICAOF` and `FAILOVER` until their outcome.
 
 use crate::admit::standby::{is_current_link, must_not_read, must_not_run};
-use crate::base::transaction_id::Mode;
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::shared::Routing;
 use crate::transaction::decode_transaction;
+use crate::transaction::locks::Mode;
 use crate::wire::{Message, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::route::metadata::await_followers;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use stdx::stores::StoreRequest;
 
 /// Begins the change that a client asks for; `None` before there is a cluster.
-pub(super) fn change_stores(
+pub(crate) fn change_stores(
     worker: &mut Worker,
     reply_to: crate::base::ReplyTo,
     request: StoreRequest,

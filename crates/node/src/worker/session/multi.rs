@@ -8,10 +8,12 @@
 pub(crate) mod keyless;
 
 use crate::base::{Delivery, Owner, Queued, SlabId};
+use crate::followers::worker::backup::begin_backup;
+use crate::observation::worker::Shown;
+use crate::transaction::worker::scheduling::Hints;
+use crate::users::worker::refusal_in_exec;
 use crate::wire::{Request, Scope};
 use crate::worker::Worker;
-use crate::worker::admit::acl::refusal_in_exec;
-use crate::worker::backup::begin_backup;
 use crate::worker::clients::monitor::begin_monitoring;
 use crate::worker::connection::answers::answer;
 use crate::worker::connection::order::Grouping;
@@ -22,14 +24,12 @@ use crate::worker::env::Env;
 use crate::worker::exec_plan::{Entry, ExecPlan, Keyed, entries_of};
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::{AfterQuery, Then};
-use crate::worker::observe::Shown;
 use crate::worker::request::{Invocation, Meta, Outcome, any_partition, meta_of};
 use crate::worker::route::fan_out::route_part;
 use crate::worker::route::order::path_to;
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
 use crate::worker::route::pipeline::submit_next;
 use crate::worker::session::watch::watch;
-use crate::worker::transaction::scheduling::Hints;
 use cluster::FeatureLevel;
 use commands::other_nodes::Question;
 use commands::session::ReplyMode;
@@ -80,7 +80,9 @@ pub(crate) fn run_connection(
             connection.in_flight_version = worker.peers.in_flight_version(&worker.env, connection);
             worker.clients.wait(&worker.env, &mut worker.queues, conn_id, connection, op, args)
         }
-        ConnectionOp::Psync => crate::worker::feed::begin_feed(worker, conn_id, connection, args, mode),
+        ConnectionOp::Psync => {
+            crate::followers::worker::feed::begin_feed(worker, conn_id, connection, args, mode)
+        }
         ConnectionOp::Sync => begin_backup(worker, conn_id, connection, mode),
         // A second MONITOR gets no reply.
         ConnectionOp::Monitor if connection.session.monitoring => Some(false),

@@ -1,10 +1,10 @@
-//! Hands a batch that has run to the [observation](crate::worker::observe).
+//! Hands a batch that has run to the [observation](crate::observation::worker).
 
+use crate::observation::worker as observe;
+use crate::observation::worker::Batch;
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::fast_path::FastPath;
-use crate::worker::observe;
-use crate::worker::observe::Batch;
 use crate::worker::parse::{Argv, ParsedBatch, Step};
 use commands::{Args, Command};
 use std::ops::Range;

@@ -1,7 +1,7 @@
-//! The clock and the reports of [cuts](crate::shared::cuts), on links.
+//! The clock and the reports of [cuts](crate::cuts), on links.
 
 use crate::base::SlabId;
-use crate::wire::cuts::Message;
+use crate::cuts::wire::Message;
 use crate::wire::frame::Malformed;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;

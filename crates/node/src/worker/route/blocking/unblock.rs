@@ -1,11 +1,11 @@
 //! How blocking ends: a reply, timeout, CLIENT UNBLOCK or disconnect. The client leaves all its wait queues.
 
 use crate::base::{Delivery, Owner, SlabId};
+use crate::observation::worker::Note;
 use crate::partition::Refusal;
 use crate::wire::Message;
 use crate::worker::Worker;
 use crate::worker::blocked::{Await, Blocked, By, End, State};
-use crate::worker::observe::Note;
 use crate::worker::route::blocking::begin_round;
 use commands::host::Unblock;
 use protocol::Reply;

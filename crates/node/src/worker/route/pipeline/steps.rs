@@ -4,11 +4,11 @@ use commands::table::Group;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 
 use crate::transaction::multi::is_publish;
+use crate::transaction::worker::run_ahead::can_run_on_guesses;
 use crate::worker::env::Env;
 use crate::worker::parse::{Argv, ParsedBatch, Step};
 use crate::worker::route::invalidate::merged;
 use crate::worker::route::order::is_plain;
-use crate::worker::transaction::run_ahead::can_run_on_guesses;
 
 /// A transaction sends its effects twice. For a longer command that costs about as much as a round trip.
 const COMMAND_BYTES_MAX: usize = 64 * 1024;

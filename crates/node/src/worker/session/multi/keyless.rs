@@ -1,9 +1,11 @@
 //! Runs the commands of a MULTI that have no keys, one by one, on the client's node.
 
 use crate::base::{Argv, Delivery, Owner, Queued, ReplyTo, SlabId};
+use crate::observation::worker as observe;
+use crate::users::worker::{refresh_user, refusal_in_exec};
 use crate::wire::query::CommandQuery;
 use crate::wire::{Request, Scope};
-use crate::worker::admit::acl::{refresh_user, refusal_in_exec};
+use crate::worker::Worker;
 use crate::worker::clients::wait::answer_wait;
 use crate::worker::connection::refresh_record;
 use crate::worker::exec_plan::ExecPlan;
@@ -11,7 +13,6 @@ use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::{AfterQuery, Then};
 use crate::worker::route::fan_out::route_part;
 use crate::worker::route::notes::pass_notes;
-use crate::worker::{Worker, observe};
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use protocol::{Reply, Version};

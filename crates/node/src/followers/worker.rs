@@ -1,0 +1,4 @@
+//! The connections that get a backup or a stream of changes.
+
+pub(crate) mod backup;
+pub(crate) mod feed;

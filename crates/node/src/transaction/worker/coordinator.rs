@@ -1,0 +1,567 @@
+//! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
+
+use super::forwarded::{is_given_up, needs_completions, push_completions};
+use super::observation::count_call;
+use super::sending::HEARTBEAT_PERIOD;
+use crate::base::errors::CANNOT_PERSIST;
+use crate::base::{
+    CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
+};
+use crate::partition::NO_REPLICAS;
+use crate::partition::locked_out;
+use crate::transaction::Rounds;
+use crate::transaction::message::{End, Header, Kind, Refused, Response};
+use crate::transaction::time::outlasts;
+
+use crate::observation::worker::Note;
+use crate::transaction::worker::early_locks::EarlyLocks;
+use crate::transaction::worker::execution::Pause;
+use crate::transaction::worker::group::{Attempt, Effort, Group, Phase};
+use crate::transaction::worker::member::Member;
+use crate::transaction::worker::patience;
+use crate::transaction::worker::scripts::note_script_outcome;
+use crate::transaction::worker::{TransactionRunner, Transactions};
+use crate::wire::Scope;
+use crate::worker::completions::record_read;
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::then::{AfterQuery, Commit, Then};
+use crate::worker::notify::tracking::Part;
+use commands::error::{NO_ROOM, TOO_MUCH};
+use protocol::Version;
+
+use std::time::Duration;
+use stdx::{Mono, planted};
+
+/// How long scripts run at a time when their transaction starts, or a round has ended.
+pub(super) const SLICE: Duration = Duration::from_millis(1);
+
+/// How often a request's deadline may be extended because an attempt failed after a long run.
+const EXTENSIONS_MAX: u8 = 3;
+/// Restarts without a wait, after which a transaction backs off: what refuses it may need this worker to end.
+const RESTARTS_IN_A_ROW_MAX: u32 = 8;
+
+/// What the responses to a round say, apart from their results.
+#[derive(Clone, Copy)]
+struct Responses {
+    /// One is missing.
+    is_unknown: bool,
+    is_committed: bool,
+    /// For how long none of the keys that were read without locks has changed.
+    unchanged: Duration,
+}
+
+/// What is next for a transaction.
+enum Turn {
+    Plan,
+    /// The responses to a round with this `End` have arrived.
+    Responses(End, Result<Responses, Refused>),
+    Wait(Phase),
+    /// Roll back the attempt, and retry if that can help.
+    Retry(Refused),
+    /// Roll back, and send this reply to all its requests.
+    Fail(Vec<u8>),
+    Ended,
+}
+
+impl TransactionRunner<'_> {
+    fn answer_all(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
+        group.members.iter_mut().for_each(|member| self.answer_member(member, reply.to_vec()));
+        Turn::Ended
+    }
+
+    fn answer_member(&mut self, member: &mut Member, reply: Vec<u8>) {
+        if let Some((id, routes)) = member.forwarded.as_deref() {
+            record_read(self.env, *id, routes, &reply);
+        }
+        if let Some(calls) = member.calls.take() {
+            self.queues.calls = *calls;
+            self.peers.report_calls(self.env, self.queues, member.reply_to);
+        }
+        self.queues.observer.note(member.reply_to, Note::Until(self.env.now, Cause::EXECUTION));
+        self.queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
+    }
+
+    pub(super) fn start(&mut self, key: SlabId) {
+        let Some(mut group) = self.transactions.take_group(key) else { return };
+        self.transactions.close_group(key, &group);
+        group.started_at.get_or_insert(self.env.now);
+        if group.phase == Phase::Collecting && group.members[0].arrived_at < self.env.turn_began {
+            // Deadlines are for faults, not for the wait in line.
+            group
+                .members
+                .iter_mut()
+                .for_each(|it| it.deadline = it.deadline + self.env.now.since(it.arrived_at));
+        }
+        // It starts in the turn of its arrival, unless it backs off or follows another one on its keys.
+        if group.members[0].arrived_at < self.env.turn_began {
+            self.charge(&group, Cause::LOCK);
+        }
+        let turn = self.transactions.begin_attempt(self.env, &mut group);
+        self.drive(key, group, turn, self.env.now + SLICE);
+    }
+
+    /// Takes over a request whose first attempt, which held no locks, has failed on the fast path.
+    pub(super) fn start_again(&mut self, group: Group, refused: Refused) {
+        let key = self.transactions.groups.insert(None);
+        self.drive(key, Box::new(group), Turn::Retry(refused), self.env.now + SLICE);
+    }
+
+    /// Continues a transaction after its round has finished, or one participant has refused it.
+    pub(crate) fn round_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
+        let Some(mut group) = self.transactions.take_group(key) else { return };
+        let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
+        self.env.now = self.env.node.clock.mono();
+        let responses = self.take_responses(&mut group, responses);
+        // The responses have been charged to one request at most.
+        if group.members.len() > 1 {
+            self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });
+        }
+        self.drive(key, group, Turn::Responses(end, responses), self.env.now + SLICE);
+    }
+
+    /// Continues a transaction that has yielded or paused; its scripts run until `until`.
+    pub(crate) fn resume(&mut self, key: SlabId, until: Mono) {
+        if let Some(group) = self.transactions.take_group(key) {
+            self.drive(key, group, Turn::Plan, until);
+        }
+    }
+
+    fn drive(&mut self, key: SlabId, mut group: Box<Group>, mut turn: Turn, until: Mono) {
+        let mut restarts = 0;
+        loop {
+            turn = match turn {
+                // Rounds within this node wait for nothing, and a large value takes many.
+                Turn::Plan
+                    if group.attempt.rounds.commands_in_parts > 0 && self.env.node.clock.mono() > until =>
+                {
+                    Turn::Wait(Phase::Yielded)
+                }
+                Turn::Plan => self.plan(key, &mut group, until),
+                Turn::Responses(end, Ok(responses)) => self.end_round(&mut group, end, responses),
+                Turn::Responses(_, Err(refused)) | Turn::Retry(refused) => {
+                    restarts += 1;
+                    match self.retry_group(&mut group, refused) {
+                        Turn::Plan if restarts >= RESTARTS_IN_A_ROW_MAX => Turn::Wait(Phase::BackingOff),
+                        next => next,
+                    }
+                }
+                Turn::Fail(_) if group.is_pipeline() => Turn::Retry(Refused::Unavailable),
+                Turn::Fail(reply) => {
+                    self.abort(&mut group, Kind::Abort);
+                    self.answer_all(&mut group, &reply)
+                }
+                Turn::Ended => return self.transactions.remove_group(key, &mut group),
+                Turn::Wait(phase) => {
+                    if phase == Phase::Yielded {
+                        self.transactions.yielded.push_back(key);
+                    }
+                    self.charge(&group, Cause::EXECUTION);
+                    group.phase = phase;
+                    *self.transactions.groups.get_mut(key).expect("it is removed only here") = Some(group);
+                    return;
+                }
+            };
+        }
+    }
+
+    fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
+        let mut planned = self.plan_group(group, until);
+        if planned.is_ok() && needs_completions(group) {
+            if group.members.iter().any(|member| is_given_up(member, self.env)) {
+                return self.return_forwarded(group);
+            }
+            planned = push_completions(group, self.env).then_some(()).ok_or(Pause::Round);
+        }
+        let Attempt { rounds, is_unlocked, script_time, before_member, .. } = &group.attempt;
+        let is_slow = patience::is_long(
+            self.env,
+            &group.attempt,
+            if group.is_pipeline() { Effort::default() } else { *before_member },
+        );
+        let end = match planned {
+            // Without guesses, scripts are quicker one by one at their primaries.
+            Err(_)
+                if group.is_pipeline()
+                    && !script_time.is_zero()
+                    && (is_slow || !group.attempt.guesses.guesses_repetitions()) =>
+            {
+                return Turn::Retry(Refused::Unavailable);
+            }
+            // Requests that only share the transaction must not compete for its memory.
+            Err(_) if rounds.commands_in_parts > 0 && group.members.len() > 1 => {
+                return Turn::Retry(Refused::NeedsParts);
+            }
+            Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
+            Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
+            Err(Pause::Failed(reply)) => return Turn::Fail(reply),
+            _ if has_lost_database(self.env, &group.attempt) => return Turn::Retry(Refused::Unavailable),
+            Err(Pause::Yield) => return Turn::Wait(Phase::Yielded),
+            Err(Pause::Keyless) => {
+                self.begin_pause(key, group);
+                return Turn::Wait(Phase::Paused);
+            }
+            Ok(()) if rounds.participants.is_empty() => return self.succeed(group, false),
+            Ok(()) if *is_unlocked && rounds.sent > 0 && rounds.queued_bytes() == 0 => {
+                return self.succeed(group, false);
+            }
+            _ if *is_unlocked && rounds.sent > 0 => return Turn::Retry(Refused::NeedsLocks),
+            _ if *is_unlocked => End::Unlocked,
+            Err(Pause::Round) => End::Continue,
+            // No lock is released before the last one has been taken.
+            Ok(()) if !rounds.has_writes && rounds.takes_more_locks() && rounds.participants.len() > 1 => {
+                if planted("skip-validation") {
+                    End::Validate
+                } else {
+                    End::Continue
+                }
+            }
+            Ok(()) if !rounds.has_writes => End::Validate,
+            Ok(()) if rounds.participants.len() == 1 => End::Decide,
+            Ok(()) => End::Prepare,
+        };
+        self.send_round(key, group, end)
+    }
+
+    /// Has the sender route its request again. A group is first split until that is alone.
+    #[cold]
+    fn return_forwarded(&mut self, group: &mut Group) -> Turn {
+        let Some(reply_to) = group.client() else { return Turn::Retry(Refused::Unavailable) };
+        self.abort(group, Kind::Abort);
+        self.peers.return_from_transaction(self.env, self.queues, reply_to);
+        Turn::Ended
+    }
+
+    fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
+        let me = self.env.routing.me;
+        let client = group.client();
+        let rounds = &group.attempt.rounds;
+        // This node first: if it refuses, the others need not be asked.
+        let mut addressed = rounds.addressed(end);
+        addressed.sort_by_key(|at| rounds.participants[*at].node != me);
+        let asker = client.unwrap_or_else(|| self.env.discarded_reply());
+        let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
+        if rounds.is_unavailable || !nodes.all(|node| node == me || self.peers.link_to(node).is_some()) {
+            return Turn::Retry(Refused::Unavailable);
+        }
+        let orders_time = self.env.routing.orders_time();
+        // Its requests have a slower way, on which they may not need what this round asks for.
+        let is_optional = group.is_pipeline() || group.attempt.guesses.has_open();
+        let header = Header {
+            age_us: group.age_us,
+            holds_locks: rounds.sent > 0 || addressed.len() > 1,
+            has_all_locks: !rounds.takes_locks || end == End::Decide,
+            elapsed: self.env.now.since(group.attempt.began_at),
+            uses_time: orders_time && rounds.uses_time,
+            is_continued: orders_time && rounds.has_used_time,
+            read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
+            limits_results: is_optional,
+            patience: if client.is_some() && !is_optional {
+                patience::of_one_client(self.env)
+            } else {
+                patience::shared(self.env)
+            },
+            ..Header::of(Kind::Step(end), group.attempt.id)
+        };
+        let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
+        let is_alone = addressed.len() == 1;
+        group.attempt.addressed.clone_from(&addressed);
+        for (part, at) in addressed.into_iter().enumerate() {
+            let participant = &group.attempt.rounds.participants[at];
+            let node = participant.node;
+            let routes = participant.routes.clone();
+            let is_counted = group.is_counted_at(node);
+            let argv = group.attempt.rounds.step(at, Header { is_counted, ..header });
+            if end == End::Unlocked {
+                group.counted_at.push(node);
+            }
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part as u64);
+            if node != me {
+                self.send_message(node, routes, argv, reply_to);
+                continue;
+            }
+            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
+            let clients = group.members.iter().map(|member| member.reply_to).collect();
+            match self.take_local_message(&argv, routes, clients, reply_to) {
+                Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
+                    self.fan_outs.cancel(op);
+                    group.attempt.rounds.round_sent();
+                    return Turn::Responses(end, self.take_responses(group, &[response]));
+                }
+                Some(response) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(response))),
+                None => {}
+            }
+        }
+        self.env.stat(Counter::TransactionRounds, 1);
+        group.attempt.rounds.round_sent();
+        Turn::Wait(Phase::Round(end))
+    }
+
+    fn take_responses(&mut self, group: &mut Group, responses: &[Vec<u8>]) -> Result<Responses, Refused> {
+        let mut is_unknown = false;
+        let mut is_committed = false;
+        let mut unchanged = Duration::MAX;
+        for (at, bytes) in std::mem::take(&mut group.attempt.addressed).into_iter().zip(responses) {
+            match response_of(bytes) {
+                Response::Refused(refused) => {
+                    group.note_refusal(at);
+                    return Err(refused);
+                }
+                Response::Done { is_committed: has_committed, unchanged_for, results } => {
+                    group.attempt.awaits_commit |= Response::announces_move(bytes);
+                    is_unknown |= !self.take_results(group, at, results);
+                    (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
+                }
+                Response::Unknown | Response::Votes(_) | Response::Completions(..) => is_unknown = true,
+            }
+        }
+        Ok(Responses { is_unknown, is_committed, unchanged })
+    }
+
+    fn end_round(&mut self, group: &mut Group, end: End, responses: Responses) -> Turn {
+        let Responses { is_unknown, is_committed, unchanged } = responses;
+        let attempt = &mut group.attempt;
+        let round_trip = self.env.now.since(attempt.began_at);
+        match end {
+            End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
+                self.env.stat(Counter::InDoubt, group.members.len() as u64);
+                self.sender().report_unsent_messages(&group.attempt.published);
+                self.abort(group, Kind::Abandon);
+                self.answer_all(group, IN_DOUBT)
+            }
+            _ if is_unknown => Turn::Retry(Refused::Unavailable),
+            End::Unlocked if !outlasts(unchanged, round_trip) => Turn::Retry(Refused::NeedsLocks),
+            End::Continue if !attempt.rounds.uses_time => {
+                // It has only taken locks, so its time can still move behind the wait for them.
+                (attempt.began_at, attempt.began_us) = (self.env.now, self.env.node.clock.wall_us());
+                Turn::Plan
+            }
+
+            End::Continue | End::Unlocked => Turn::Plan,
+            End::Validate => self.succeed(group, false),
+            End::Prepare | End::Decide => self.succeed(group, !is_committed),
+        }
+    }
+
+    /// Answers the requests of a committed transaction, and notifies its participants if it `is_prepared`.
+    fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
+        if is_prepared && !group.attempt.awaits_commit {
+            self.send_commit(group, Vec::new());
+        }
+        self.queues.outgoing.append(&mut group.attempt.outgoing);
+        group.attempt.guesses.teach(&mut self.transactions.script_history.predictions, self.env.now);
+        let mut first_reply = self.queues.deliveries.len();
+        for member in &mut group.members {
+            self.count_where_it_ran(member);
+            let reply = member.reply(&mut group.attempt.rounds, |statement, spent, reply| {
+                count_call(
+                    self.env,
+                    &mut self.queues.calls,
+                    statement.command,
+                    &statement.argv,
+                    spent,
+                    reply,
+                );
+                self.queues.calls.count_nested(reply);
+            });
+            self.peers.report_calls(self.env, self.queues, member.reply_to);
+            note_script_outcome(self.env, member, &group.attempt, is_prepared);
+            // The prepare records have its reply.
+            member.forwarded.take_if(|_| is_prepared);
+            self.answer_member(member, reply);
+        }
+        if group.attempt.awaits_commit {
+            let replies = self.queues.deliveries.drain(first_reply..).collect();
+            self.send_commit(group, replies);
+            first_reply = self.queues.deliveries.len();
+        }
+        if !group.attempt.published.is_empty() {
+            self.notify.publish_committed(self.env, self.queues, &group.attempt.published, first_reply);
+        }
+        Turn::Ended
+    }
+
+    /// Tells the participants to commit. The `replies` go out when they have.
+    fn send_commit(&mut self, group: &Group, replies: Vec<(ReplyTo, Delivery)>) {
+        let Attempt { id, rounds, published, .. } = &group.attempt;
+        let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
+        let partitions = rounds.partitions().collect();
+        let then = Then::Commit(Commit { id: *id, partitions, replies, has_messages: !published.is_empty() });
+        let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
+        let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
+        for (part, participant) in (0..).zip(&rounds.participants) {
+            let argv = header.message();
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
+            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
+            self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
+        }
+    }
+
+    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
+    pub(crate) fn commit_ended(&mut self, commit: Commit, responses: &[Vec<u8>]) {
+        let Commit { id, partitions, replies, has_messages } = commit;
+        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
+            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
+        }
+        if has_messages && !replies.is_empty() {
+            self.sender().send_messages();
+            let nodes = self.env.routing.map.partners_of(self.env.routing.me).map(|member| member.node);
+            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(replies)));
+        } else {
+            self.queues.deliveries.extend(replies);
+        }
+    }
+
+    fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
+        let is_long = patience::is_long(self.env, &group.attempt, group.attempt.before_member);
+        let has_run_long = self.env.now.since(group.attempt.began_at)
+            >= self.env.node.config.forward_timeout / 2
+            && (!group.attempt.script_time.is_zero() || group.attempt.rounds.commands_in_parts > 0);
+        if group.attempt.rounds.is_unavailable
+            && self.env.is_long_outage()
+            && let [member] = &mut group.members[..]
+        {
+            member.deadline = self.env.now;
+        }
+        self.abort(group, Kind::Abort);
+        group.members.iter_mut().for_each(|member| member.calls = None);
+        self.env.stat(Counter::TransactionRetries, 1);
+        group.needs_locks |= refused == Refused::NeedsLocks;
+        let has_guessed = group.attempt.guesses.has_guessed();
+        group.may_guess &=
+            !has_guessed || matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(_));
+        match refused {
+            Refused::Conflict(_) if group.should_regroup() => {
+                for member in group.members.drain(..) {
+                    self.transactions.enqueue(self.env, Member { arrived_at: self.env.now, ..member }, true);
+                }
+                return Turn::Ended;
+            }
+            // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
+            Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
+                group.note_conflict(conflict);
+                self.transactions.contended.note_conflict(self.env, group);
+            }
+            Refused::NeedsLocks => {}
+            _ if group.is_pipeline() && !planted("refuse-a-whole-pipeline") => {
+                self.return_requests(group);
+                return Turn::Ended;
+            }
+            // Many clients' requests together might never run out of new keys: they are split first.
+            Refused::Late(lock, lateness) if group.client().is_some() || group.late.locks.is_empty() => {
+                group.late.add(lock, lateness);
+                group.needs_locks = true;
+            }
+            Refused::BehindBlocked(member) => group.cut(usize::from(member)),
+            _ if group.client().is_none() => {
+                for part in group.split(is_long) {
+                    let key = self.transactions.groups.insert(Some(Box::new(part)));
+                    self.transactions.ready.push_back(key);
+                }
+                return Turn::Ended;
+            }
+            Refused::Full
+            | Refused::NoReplicas
+            | Refused::CannotPersist
+            | Refused::NoRoom
+            | Refused::TooLarge
+            | Refused::TimedOut(_)
+                if has_guessed => {}
+            Refused::NeedsParts => {
+                group.needs_parts = true;
+                group.cut(1);
+            }
+            Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
+            _ => return self.back_off_or_fail(group, refused, has_run_long),
+        }
+        self.transactions.begin_attempt(self.env, group)
+    }
+
+    /// For the requests of one client, after a refusal that an immediate attempt would meet again.
+    fn back_off_or_fail(&mut self, group: &mut Group, refused: Refused, has_run_long: bool) -> Turn {
+        match refused {
+            Refused::NoReplicas | Refused::CannotPersist => {
+                let error = if refused == Refused::NoReplicas { NO_REPLICAS } else { CANNOT_PERSIST };
+                let prefix = if group.members[0].scope == Scope::Multi {
+                    commands::transaction::EXEC_REFUSED
+                } else {
+                    ""
+                };
+                self.answer_all(group, format!("-{prefix}{error}\r\n").as_bytes())
+            }
+            Refused::NoRoom => self.answer_all(group, format!("-{NO_ROOM}\r\n").as_bytes()),
+            Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
+            Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker)),
+            _ if has_run_long && group.extensions < EXTENSIONS_MAX => {
+                (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
+                Turn::Wait(Phase::BackingOff)
+            }
+            _ if self.env.now < group.members[0].deadline => Turn::Wait(Phase::BackingOff),
+            _ => self.answer_all(group, if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN }),
+        }
+    }
+
+    /// Ends an attempt that has not committed, or may not have.
+    fn abort(&mut self, group: &mut Group, kind: Kind) {
+        for member in &mut group.members {
+            if let Some(script) = std::mem::take(&mut member.progress).script {
+                self.transactions.abandon_script(self.env, *script);
+            }
+        }
+        let rounds = std::mem::take(&mut group.attempt.rounds);
+        if rounds.sent > 0 && !group.attempt.is_unlocked {
+            self.tell_participants(&rounds, Header::of(kind, group.attempt.id));
+        }
+    }
+}
+
+impl Transactions {
+    pub(super) fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
+        self.groups.get_mut(key)?.take()
+    }
+
+    fn begin_attempt(&mut self, env: &Env, group: &mut Group) -> Turn {
+        self.last_id.sequence += 1;
+        group.note_sharing();
+        group.attempt = Attempt {
+            id: self.last_id,
+            rounds: Rounds::new(self.last_id, group.needs_parts),
+            began_at: env.now,
+            awaits_commit: group.members[0].orders_events && group.writes,
+            stores_version: env.routing.map.stores().version(),
+            began_us: env.node.clock.wall_us(),
+            heartbeat_at: env.now + HEARTBEAT_PERIOD,
+            early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
+            // The event of a miss cannot be taken back, so it needs a commit.
+            is_unlocked: !group.needs_locks
+                && group.members.iter().all(Member::may_go_unlocked)
+                && !env.wanted_events().tells_misses(),
+            guesses: self.script_history.guesses_for(env, group),
+            ..Attempt::default()
+        };
+        if env.node.serving.is_cut_off() {
+            return Turn::Fail(NO_QUORUM.to_vec());
+        }
+        if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {
+            if env.now < group.members[0].deadline.max(self.script_ended_at + patience::of_one_client(env)) {
+                return Turn::Wait(Phase::BackingOff);
+            }
+            return Turn::Fail(locked_out(crate::transaction::locks::Blocker::Running).to_vec());
+        }
+        Turn::Plan
+    }
+}
+
+/// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
+fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
+    let layout = env.routing.layout();
+    let stores = env.routing.map.stores();
+    let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
+    !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
+}
+
+/// Decodes a participant's response, or the link's error in its place. Only a step that never ran, or did not
+/// write, gets TRYAGAIN.
+pub(super) fn response_of(bytes: &[u8]) -> Response<'_> {
+    if bytes == TRY_AGAIN { Response::Refused(Refused::Unavailable) } else { Response::decode(bytes) }
+}

@@ -1,0 +1,327 @@
+//! A transaction at its coordinator: the requests that it carries, and its present attempt.
+//!
+//! A hot key allows one transaction per round trip. So requests for a key that a transaction of the same
+//! worker is writing collect in a successor, and run there one after the other. That starts when all earlier
+//! transactions on its keys have ended, so those of one worker do not undo each other. Any failure of such a group,
+//! except a conflict, halves it by client, so that no request fails because of another. A group is also cut
+//! in two where a request wakes blocked clients that have to be served before a later one.
+
+use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
+use crate::transaction::message::End;
+use crate::transaction::round::Slot;
+use crate::transaction::time::{LateLocks, ScriptClock};
+use crate::transaction::worker::early_locks::EarlyLocks;
+use crate::transaction::worker::guesses::Guesses;
+use crate::transaction::worker::member::Member;
+use crate::transaction::{Conflict, Rounds};
+use crate::wire::Scope;
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::Mono;
+use stdx::NodeId;
+
+/// Most requests of a group.
+const MEMBERS_MAX: usize = 128;
+/// So many requests are a burst, whose pushes do not wait for the clients that earlier ones wake.
+const BURST_MIN: usize = 16;
+/// A group with this many bytes of arguments takes no more requests.
+const BYTES_MAX: usize = 1024 * 1024;
+/// Or this share of the limit of a store that it adds to: its keys cannot be evicted before it ends.
+const STORE_LIMIT_SHARE: u64 = 256;
+/// How many successors first take the lock that aborted a transaction.
+const CONTENDED_SUCCESSORS: u8 = 16;
+
+/// What a transaction waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// The end of the turn, or of its predecessor. It takes more requests.
+    Collecting,
+    /// A primary, a link or an interpreter.
+    BackingOff,
+    /// Its participants.
+    Round(End),
+    /// The next time slice for its script.
+    Yielded,
+    /// Commands without keys that its worker runs.
+    Paused,
+}
+
+/// One attempt.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    pub(crate) id: TransactionId,
+    /// When it began or, if it began with rounds that only took locks, when those ended.
+    pub(crate) began_at: Mono,
+    /// `began_at` in microseconds of the wall clock.
+    pub(crate) began_us: u64,
+    /// The version of the stores when it began.
+    pub(crate) stores_version: u64,
+    /// Its replies wait for its commit: that wakes a client which moves an element, or raises events that those of
+    /// later commands must follow.
+    pub(crate) awaits_commit: bool,
+
+    pub(crate) heartbeat_at: Mono,
+    /// It reads without locks.
+    pub(crate) is_unlocked: bool,
+    pub(crate) rounds: Rounds,
+    /// The participants of the current round.
+    pub(crate) addressed: SmallVec<[usize; 4]>,
+    /// The request that is being planned, and what those before it have taken.
+    pub(crate) at: usize,
+    pub(crate) before_member: Effort,
+    /// The locks that it takes before it plans on.
+    pub(crate) early_locks: Option<EarlyLocks>,
+    /// It has locked all keys that its requests name.
+    pub(crate) has_named_locks: bool,
+    /// Where the participants' answers about `TIME` will be, and what came of them.
+    pub(crate) clocks: Option<Vec<Slot>>,
+    pub(crate) script_clock: Option<ScriptClock>,
+    /// How long its scripts have run.
+    pub(crate) script_time: Duration,
+    pub(crate) guesses: Guesses,
+    /// Messages that its scripts have published; they are sent at commit.
+    pub(crate) outgoing: Vec<Outgoing>,
+    pub(crate) published: Published,
+}
+
+/// What an attempt has taken up to some point.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Effort {
+    pub(crate) rounds: u32,
+    pub(crate) script_time: Duration,
+}
+
+impl Attempt {
+    pub(crate) fn effort(&self) -> Effort {
+        Effort { rounds: self.rounds.sent, script_time: self.script_time }
+    }
+}
+
+/// A transaction.
+pub(crate) struct Group {
+    pub(crate) members: Vec<Member>,
+    /// Requests that were cut off; they become a transaction when this one has ended.
+    pub(crate) rest: Vec<Member>,
+    pub(crate) phase: Phase,
+    /// Creation time, by `SharedTransactions::next_age_us`. Retries keep it, so that it eventually becomes the oldest.
+    pub(crate) age_us: u64,
+    pub(crate) attempt: Attempt,
+    /// Reading without locks has failed, or would.
+    pub(crate) needs_locks: bool,
+    /// See [`Refused::NeedsParts`](crate::transaction::message::Refused::NeedsParts).
+    pub(crate) needs_parts: bool,
+    /// The nodes that were asked to read without locks, and have not been heard to refuse.
+    pub(crate) counted_at: SmallVec<[NodeId; 4]>,
+    /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
+    pub(crate) conflict: Option<Conflict>,
+    /// That lock has aborted it twice in a row, so a shared one is not enough: removing an expired key is a write.
+    pub(crate) repeats_conflict: bool,
+    /// The last such lock, and how many more successors take it first: they are likely to conflict too.
+    contended: Option<(Conflict, u8)>,
+    /// The locks that its attempts take before their time.
+    pub(crate) late: LateLocks,
+    /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
+    pub(crate) locks_exclusively: bool,
+    /// False once an attempt that guessed has been refused: a wrong guess may have been the cause.
+    pub(crate) may_guess: bool,
+    /// How often the deadline was extended after an attempt failed after a long run.
+    pub(crate) extensions: u8,
+    /// Hashes of the keys by which later requests find it.
+    pub(crate) keys: SmallVec<[u64; 4]>,
+    /// Transactions that start when it ends.
+    pub(crate) successors: SmallVec<[SlabId; 1]>,
+    /// How many transactions have it as a successor.
+    pub(crate) predecessors: u32,
+    /// Its place among those of its worker. It waits only for earlier ones, so there is no cycle.
+    pub(crate) number: u64,
+    /// When its first attempt began.
+    pub(crate) started_at: Option<Mono>,
+    /// Its request has shared a transaction that was held up.
+    is_split_off: bool,
+    pub(crate) writes: bool,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Group {
+    pub(crate) fn new(member: Member, age_us: u64) -> Group {
+        Group {
+            writes: member.writes(),
+            bytes: member.len_bytes(),
+            bytes_max: BYTES_MAX,
+            members: vec![member],
+            rest: Vec::new(),
+            phase: Phase::Collecting,
+            age_us,
+            attempt: Attempt::default(),
+            needs_locks: false,
+            needs_parts: false,
+            counted_at: SmallVec::new(),
+            conflict: None,
+            repeats_conflict: false,
+            contended: None,
+            late: LateLocks::default(),
+            locks_exclusively: false,
+            may_guess: true,
+            extensions: 0,
+            keys: SmallVec::new(),
+            successors: SmallVec::new(),
+            predecessors: 0,
+            number: 0,
+            started_at: None,
+            is_split_off: false,
+        }
+    }
+
+    /// Whether another request may join.
+    pub(crate) fn is_open(&self) -> bool {
+        self.phase == Phase::Collecting
+            && self.members.len() < MEMBERS_MAX
+            && self.bytes < self.bytes_max
+            && (self.is_pipeline() || self.members[0].may_share())
+    }
+
+    pub(crate) fn add(&mut self, member: Member) {
+        self.writes |= member.writes();
+        self.bytes += member.len_bytes();
+        self.members.push(member);
+    }
+
+    /// Keeps the group small against the limits of the stores that its newest request adds to.
+    pub(crate) fn fit_into(&mut self, stores: &stdx::stores::Stores) {
+        let statements = self
+            .members
+            .last()
+            .into_iter()
+            .filter(|it| it.needs_room() || it.has_scripts())
+            .flat_map(|it| &it.statements);
+        let limits = statements.filter_map(|it| stores.of_db(it.db)).map(|store| store.rules.maxmemory);
+        let shares =
+            limits.filter(|limit| *limit > 0).flat_map(|limit| usize::try_from(limit / STORE_LIMIT_SHARE));
+        self.bytes_max = shares.fold(self.bytes_max, usize::min);
+    }
+
+    /// Whether a participant has counted the hits and misses of these requests in an earlier attempt.
+    pub(crate) fn is_counted_at(&self, node: NodeId) -> bool {
+        self.counted_at.contains(&node) || self.members[0].scope == Scope::LastAttempt
+    }
+
+    /// A participant has refused its step, and so has counted nothing.
+    pub(crate) fn note_refusal(&mut self, participant: usize) {
+        let node = self.attempt.rounds.participants[participant].node;
+        if self.attempt.is_unlocked
+            && let Some(at) = self.counted_at.iter().position(|other| *other == node)
+        {
+            self.counted_at.remove(at);
+        }
+    }
+
+    /// Whether it is a run of a pipeline, whose requests can do without it.
+    pub(crate) fn is_pipeline(&self) -> bool {
+        self.members[0].pipelined.is_some()
+    }
+
+    /// Whether a conflict has aborted it.
+    pub(crate) fn has_conflicted(&self) -> bool {
+        self.contended.is_some()
+    }
+
+    /// Whether, after another conflict, it does better in a group again. A request that is held up has only one.
+    pub(crate) fn should_regroup(&self) -> bool {
+        let has_learnt_nothing = self.late.locks.is_empty() && self.may_guess;
+        self.is_split_off
+            && self.has_conflicted()
+            && self.writes
+            && self.rest.is_empty()
+            && !self.has_pipeline()
+            && has_learnt_nothing
+    }
+
+    /// Whether a client has several requests in it, which must stay in order.
+    fn has_pipeline(&self) -> bool {
+        let follows = |(at, it): (usize, &Member)| {
+            self.members[..at].iter().any(|other| other.reply_to.is_same_client(it.reply_to))
+        };
+        self.members.iter().enumerate().any(follows)
+    }
+
+    /// Records the lock that aborted an attempt.
+    pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
+        self.repeats_conflict = self.contended.is_some_and(|(last, _)| last == conflict);
+        (self.conflict, self.contended) = (Some(conflict), Some((conflict, CONTENDED_SUCCESSORS)));
+        self.locks_exclusively = true;
+    }
+
+    /// Waiting for a contended lock first costs a short round; aborting on it undoes all work done elsewhere.
+    pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
+        let Some((conflict, left @ 1..)) = predecessor.contended else { return };
+        if self.phase == Phase::Collecting && self.writes && self.keys.contains(&conflict.key) {
+            (self.conflict, self.contended) = (Some(conflict), Some((conflict, left - 1)));
+        }
+    }
+
+    /// The recipient of its replies, if all requests are from one client.
+    pub(crate) fn client(&self) -> Option<ReplyTo> {
+        let first = self.members[0].reply_to;
+        self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)
+    }
+
+    /// Tells its requests with whom they share it.
+    pub(crate) fn note_sharing(&mut self) {
+        let is_shared = self.client().is_none();
+        let is_burst = self.members.len() >= BURST_MIN;
+        for member in &mut self.members {
+            member.is_shared = is_shared;
+            member.is_in_burst = is_burst;
+        }
+    }
+
+    /// Leaves the requests from this one on to a later transaction.
+    pub(crate) fn cut(&mut self, at: usize) {
+        let mut rest = self.members.split_off(at.clamp(1, self.members.len()));
+        rest.append(&mut self.rest);
+        self.rest = rest;
+    }
+
+    /// The transaction of the requests that were cut off, if any.
+    pub(crate) fn take_rest(&mut self) -> Option<Group> {
+        let mut members = std::mem::take(&mut self.rest).into_iter();
+        let first = Group::new(members.next()?, self.age_us);
+        let mut group = Group { phase: Phase::BackingOff, needs_locks: true, number: self.number, ..first };
+        members.for_each(|member| group.add(member));
+        Some(group)
+    }
+
+    /// Two groups, each client's requests in one of them and in their order. Many would only add to the contention
+    /// that may be the cause. A script that `is_long` gets one for its client alone.
+    pub(crate) fn split(&mut self, is_long: bool) -> Vec<Group> {
+        let first = if is_long && self.attempt.at < self.members.len() {
+            self.attempt.at..self.attempt.at + 1
+        } else {
+            0..self.members.len() / 2
+        };
+        let mut clients: Vec<ReplyTo> = self.members[first].iter().map(|it| it.reply_to).collect();
+        let is_among = |clients: &[ReplyTo], it: &Member| {
+            clients.iter().any(|client| client.is_same_client(it.reply_to))
+        };
+        if self.members.iter().all(|it| is_among(&clients, it)) {
+            clients.truncate(1);
+        }
+        let mut groups: [Option<Group>; 2] = [None, None];
+        for member in self.members.drain(..).chain(self.rest.drain(..)) {
+            match &mut groups[usize::from(is_among(&clients, &member) == is_long)] {
+                Some(group) => group.add(member),
+                place @ None => {
+                    *place = Some(Group {
+                        phase: Phase::BackingOff,
+                        needs_locks: true,
+                        counted_at: self.counted_at.clone(),
+                        is_split_off: true,
+                        ..Group::new(member, self.age_us)
+                    });
+                }
+            }
+        }
+        groups.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,82 @@
+//! What the requests of a transaction show in statistics and logs ([`crate::observation::worker`]).
+
+use super::TransactionRunner;
+use super::group::Group;
+use super::member::Member;
+use crate::base::{Argv, Owner};
+use crate::observation::base::cause::Cause;
+use crate::observation::wire::calls::Calls;
+use crate::observation::worker::Note;
+use crate::observation::worker::peer::EXECUTION_NANOS_MIN;
+use crate::transaction::timers::Spent;
+use crate::wire::{Message, Notice};
+use crate::worker::env::Env;
+use cluster::FeatureLevel;
+use commands::{Args, Command};
+
+impl TransactionRunner<'_> {
+    /// Charges the requests of a transaction with their time up to now.
+    pub(super) fn charge(&mut self, group: &Group, cause: Cause) {
+        for member in &group.members {
+            self.queues.observer.note(member.reply_to, Note::Until(self.env.now, cause));
+        }
+    }
+
+    /// Takes the results and times of a participant's step; false if some are missing.
+    pub(super) fn take_results(&mut self, group: &mut Group, participant: usize, results: &[u8]) -> bool {
+        let node = group.attempt.rounds.participants[participant].node;
+        let is_shared = group.members.len() > 1;
+        group.attempt.rounds.take_results(participant, results, |member, nanos| {
+            if nanos < EXECUTION_NANOS_MIN || node == self.env.routing.me {
+                return;
+            }
+            let member = &mut group.members[usize::from(member)];
+            match member.progress.long_steps.iter_mut().find(|(other, _)| *other == node) {
+                Some((_, total)) => *total = total.saturating_add(nanos),
+                None => member.progress.long_steps.push((node, nanos)),
+            }
+            // A request that is alone has been charged ahead of the response.
+            if is_shared {
+                let cause = Cause { node: Some(node), ..Cause::EXECUTION };
+                self.queues.observer.note(member.reply_to, Note::Spent(nanos, cause));
+            }
+        })
+    }
+
+    /// Has the nodes on which a committed request ran long count that time, and the slowest of them the
+    /// request. Participants see only operations, and not whether their attempt is the last.
+    pub(super) fn count_where_it_ran(&mut self, member: &Member) {
+        let steps = &member.progress.long_steps;
+        let Some(slowest) = steps.iter().max_by_key(|(_, nanos)| nanos) else { return };
+        if self.env.routing.map.feature_level() < FeatureLevel::V0_2 {
+            return;
+        }
+        // A peer's request was counted when it came, and a blocked client may make further attempts.
+        let is_uncounted =
+            matches!(self.fan_outs.root(member.reply_to).owner, Owner::Connection(_) | Owner::Call(_));
+        for &(node, nanos) in steps {
+            let Some(link) = self.peers.link_to(node) else { continue };
+            let is_whole = is_uncounted && node == slowest.0;
+            let command = member.command.name.to_owned();
+            self.sender().tell(link, Message::Notice(Notice::Executed { command, nanos, is_whole }));
+            if is_whole {
+                self.queues.observer.note(member.reply_to, Note::RanElsewhere);
+            }
+        }
+    }
+}
+
+/// Counts a command of a script or MULTI, and offers it to the slow log.
+pub(super) fn count_call(
+    env: &Env,
+    calls: &mut Calls,
+    command: &'static Command,
+    argv: &Argv,
+    spent: Spent,
+    reply: &[u8],
+) {
+    calls.count(command, spent.nanos, reply);
+    if env.limits.is_for_slow_log(spent.nanos) {
+        calls.log(command, Args::new(&argv.iter().collect::<Vec<_>>()), spent.nanos, spent.node);
+    }
+}
