@@ -8,7 +8,7 @@ use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionCha
 use commands::latency::RequestsInfo;
 use net::io::{self, Connection};
 use node::stats::{BUCKETS, Counter};
-use node::{Coordinator, LinkPeer, Shared};
+use node::{LinkPeer, Proposer, Shared};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,13 +202,13 @@ pub struct Sample {
 /// The data plane made of a node's shared state.
 pub(super) struct NodePlane {
     shared: Arc<Shared>,
-    coordinator: Mutex<Coordinator>,
+    proposer: Mutex<Proposer>,
 }
 
 impl NodePlane {
     pub(super) fn new(shared: Arc<Shared>) -> NodePlane {
-        let coordinator = Mutex::new(Coordinator::new(Arc::clone(&shared)));
-        NodePlane { shared, coordinator }
+        let proposer = Mutex::new(Proposer::new(Arc::clone(&shared)));
+        NodePlane { shared, proposer }
     }
 }
 
@@ -263,15 +263,15 @@ impl Plane for NodePlane {
     }
 
     fn next_changes(&self, now: Mono) -> Vec<PartitionChange> {
-        self.coordinator.lock().next(now)
+        self.proposer.lock().next(now)
     }
 
     fn resolved(&self, result: Result<Applied, ()>) {
-        self.coordinator.lock().resolved(result);
+        self.proposer.lock().resolved(result);
     }
 
     fn set_round_trip(&self, round_trip: Duration) {
-        self.coordinator.lock().set_round_trip(round_trip);
+        self.proposer.lock().set_round_trip(round_trip);
     }
 
     fn ask_for_copies(&self) {

@@ -45,8 +45,8 @@ pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
 pub use partition::journal::{Journal, Tail};
 pub use shared::archive::{Archive, WholeCopy};
-pub use shared::coordinator::Coordinator;
 pub use shared::pipe::{Pipe, PipeClosed};
+pub use shared::proposer::{Proposer, Proposer as Coordinator};
 pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};
 #[cfg(any(test, feature = "fuzzing"))]

@@ -2,7 +2,6 @@
 
 pub(crate) mod archive;
 pub(crate) mod clients;
-pub(crate) mod coordinator;
 pub(crate) mod durability;
 mod info;
 mod inspect;
@@ -11,6 +10,7 @@ mod lease;
 pub(crate) mod libraries;
 pub(crate) mod listeners;
 pub(crate) mod mail;
+pub(crate) mod proposer;
 pub(crate) mod senders;
 pub(crate) mod site;
 

@@ -32,11 +32,17 @@
 //! Requests of one worker for the same keys run in sequence as one transaction
 //! (`transaction::worker::group`): they share locks, prepare and commit.
 //!
+//! # Parts
+//!
+//! [`plan`] turns commands into operations. The [`coordinator`], the [`participant`] and the count of [`votes`] are
+//! state machines that need no worker; `tests.rs` drives them by hand. [`worker`] gives them links, timers and clients.
+//!
 //! # Left out
 //!
 //! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits:
 //! their subscribers are disconnected instead (`worker::peer::messages_at_risk`).
 
+mod coordinator;
 pub(crate) mod id;
 pub(crate) mod locks;
 pub(crate) mod message;
@@ -48,8 +54,11 @@ pub(crate) mod parts;
 pub(crate) mod plan;
 pub(crate) mod round;
 pub(crate) mod shared;
+#[cfg(test)]
+mod tests;
 pub(crate) mod time;
 pub(crate) mod timers;
+mod votes;
 pub(crate) mod worker;
 
 pub(crate) use self::message::{Conflict, Operation};

@@ -197,7 +197,7 @@ mod tests {
     fn the_clusters_users_override_configured_ones() {
         let mut first = Users::default();
         first.put(User::new(b"own", false));
-        let state = UserState::new(first);
+        let state = UserState::new(&crate::shared::testing::node(1).node, first);
         assert!(state.follow(&table(2, 0, &[("a", Some("on +get")), ("gone", None)])));
         assert!(!state.follow(&table(2, 0, &[])), "an old one");
         assert_eq!(

@@ -37,3 +37,11 @@ pub fn fails_with(bug: &'static str, test: fn()) -> bool {
     plant(None);
     outcome.is_err()
 }
+
+/// Runs a test that must pass as it is, and fail with each of these bugs.
+#[cfg(feature = "planted-bugs")]
+pub fn guards_against(bugs: &[&'static str], test: fn()) {
+    test();
+    let missed: Vec<_> = bugs.iter().filter(|bug| !fails_with(bug, test)).collect();
+    assert!(missed.is_empty(), "the test passes with {missed:?}");
+}

@@ -13,7 +13,7 @@ pub(crate) struct Serving {
     /// There has been no lease for so long that the quorum must be lost, or out of reach.
     is_cut_off: AtomicBool,
     is_fenced: AtomicBool,
-    /// The node is about to stop: its coordinator hands over every partition that has a replica.
+    /// The node is about to stop: its proposer hands over every partition that has a replica.
     hands_over_all: AtomicBool,
     /// Loads in progress.
     loads: parking_lot::Mutex<u32>,
@@ -67,7 +67,7 @@ impl Shared {
         self.node.post(0, Mail::AskForCopies);
     }
 
-    /// Makes the [`crate::Coordinator`] hand over every partition that has a replica, before shutdown.
+    /// Makes the [`crate::Proposer`] hand over every partition that has a replica, before shutdown.
     pub fn hand_over_all(&self) {
         self.node.serving.hands_over_all.store(true, Ordering::Release);
     }

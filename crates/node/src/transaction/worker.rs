@@ -1,8 +1,8 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
+mod attempts;
 mod completions;
 mod contended;
-mod coordinator;
 mod early_locks;
 mod execution;
 mod forwarded;

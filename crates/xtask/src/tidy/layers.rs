@@ -27,6 +27,7 @@ const PLACED: &[(&str, &str)] = &[
     ("transaction::id", "base"),
     ("transaction::locks", "partition"),
     ("transaction::participant", "execute"),
+    ("transaction::tests", "execute"),
     ("users::script_caller", "base"),
 ];
 

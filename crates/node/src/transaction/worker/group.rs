@@ -7,7 +7,7 @@
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
-use crate::transaction::message::End;
+use crate::transaction::coordinator::Coordinator;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
@@ -39,7 +39,7 @@ pub(crate) enum Phase {
     /// A primary, a link or an interpreter.
     BackingOff,
     /// Its participants.
-    Round(End),
+    Round,
     /// The next time slice for its script.
     Yielded,
     /// Commands without keys that its worker runs.
@@ -56,16 +56,9 @@ pub(crate) struct Attempt {
     pub(crate) began_us: u64,
     /// The version of the stores when it began.
     pub(crate) stores_version: u64,
-    /// Its replies wait for its commit: that wakes a client which moves an element, or raises events that those of
-    /// later commands must follow.
-    pub(crate) awaits_commit: bool,
-
     pub(crate) heartbeat_at: Mono,
-    /// It reads without locks.
-    pub(crate) is_unlocked: bool,
+    pub(crate) coordinator: Coordinator,
     pub(crate) rounds: Rounds,
-    /// The participants of the current round.
-    pub(crate) addressed: SmallVec<[usize; 4]>,
     /// The request that is being planned, and what those before it have taken.
     pub(crate) at: usize,
     pub(crate) before_member: Effort,
@@ -207,9 +200,8 @@ impl Group {
     }
 
     /// A participant has refused its step, and so has counted nothing.
-    pub(crate) fn note_refusal(&mut self, participant: usize) {
-        let node = self.attempt.rounds.participants[participant].node;
-        if self.attempt.is_unlocked
+    pub(crate) fn note_refusal(&mut self, node: NodeId) {
+        if self.attempt.coordinator.is_unlocked
             && let Some(at) = self.counted_at.iter().position(|other| *other == node)
         {
             self.counted_at.remove(at);

@@ -9,7 +9,7 @@ use crate::execute::NodeHost;
 use crate::transaction::locks::Mode;
 use crate::transaction::message::Action;
 use crate::transaction::plan::Answer;
-use crate::transaction::worker::coordinator::SLICE;
+use crate::transaction::worker::attempts::SLICE;
 use crate::transaction::worker::early_locks::{EarlyLocks, script_time_us};
 use crate::transaction::worker::execution::Pause;
 use crate::transaction::worker::group::{Attempt, Group};

@@ -13,6 +13,7 @@ use crate::wire::{Message, Notice};
 use crate::worker::env::Env;
 use cluster::FeatureLevel;
 use commands::{Args, Command};
+use stdx::NodeId;
 
 impl TransactionRunner<'_> {
     /// Charges the requests of a transaction with their time up to now.
@@ -22,25 +23,23 @@ impl TransactionRunner<'_> {
         }
     }
 
-    /// Takes the results and times of a participant's step; false if some are missing.
-    pub(super) fn take_results(&mut self, group: &mut Group, participant: usize, results: &[u8]) -> bool {
-        let node = group.attempt.rounds.participants[participant].node;
-        let is_shared = group.members.len() > 1;
-        group.attempt.rounds.take_results(participant, results, |member, nanos| {
-            if nanos < EXECUTION_NANOS_MIN || node == self.env.routing.me {
-                return;
-            }
-            let member = &mut group.members[usize::from(member)];
-            match member.progress.long_steps.iter_mut().find(|(other, _)| *other == node) {
-                Some((_, total)) => *total = total.saturating_add(nanos),
-                None => member.progress.long_steps.push((node, nanos)),
-            }
-            // A request that is alone has been charged ahead of the response.
-            if is_shared {
-                let cause = Cause { node: Some(node), ..Cause::EXECUTION };
-                self.queues.observer.note(member.reply_to, Note::Spent(nanos, cause));
-            }
-        })
+    /// A participant has spent so long on the operations of one of these requests.
+    #[inline]
+    pub(super) fn note_time_at(&mut self, node: NodeId, members: &mut [Member], member: u16, nanos: u64) {
+        let is_shared = members.len() > 1;
+        if nanos < EXECUTION_NANOS_MIN || node == self.env.routing.me {
+            return;
+        }
+        let member = &mut members[usize::from(member)];
+        match member.progress.long_steps.iter_mut().find(|(other, _)| *other == node) {
+            Some((_, total)) => *total = total.saturating_add(nanos),
+            None => member.progress.long_steps.push((node, nanos)),
+        }
+        // A request that is alone has been charged ahead of the response.
+        if is_shared {
+            let cause = Cause { node: Some(node), ..Cause::EXECUTION };
+            self.queues.observer.note(member.reply_to, Note::Spent(nanos, cause));
+        }
     }
 
     /// Has the nodes on which a committed request ran long count that time, and the slowest of them the

@@ -1,21 +1,13 @@
 //! Participants resolve the transactions of coordinators that have gone silent.
 //!
 //! An unprepared branch is rolled back: without its prepare record nothing can have committed. For a prepared
-//! one, the primary asks every participant, itself included:
-//!
-//! | votes | outcome |
-//! |---|---|
-//! | one has committed, or all are prepared | commit |
-//! | one has no record | abort: it has promised never to prepare |
-//! | some do not answer | ask again |
-//!
-//! A prepared partition cannot mistake "committed and forgotten" for "no record": an outcome is forgotten
-//! only once every participant has replicated it, as the coordinator announces or the same query reveals.
+//! one, the primary asks every participant, itself included, for its [vote](crate::transaction::votes).
 
 use crate::base::{Counter, Owner, TransactionId};
-use crate::partition::{State, Vote, Votes};
-use crate::transaction::message::{Header, Kind, Response, encode_outcome};
+use crate::partition::State;
+use crate::transaction::message::{Header, Kind, encode_outcome};
 use crate::transaction::partition::branch::Branch;
+use crate::transaction::votes::{Resolution, resolve};
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::wire::Route;
 use crate::worker::env::Env;
@@ -92,27 +84,22 @@ impl TransactionRunner<'_> {
     pub(crate) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
         let Recovery { id, routes, is_undecided, .. } = recovery;
         self.transactions.recovering.remove(id);
-        let mut votes = Votes::default();
-        let mut is_complete = true;
-        for response in responses {
-            match Response::decode(response) {
-                Response::Votes(some) => votes.0 |= some.0,
-                _ => is_complete &= planted("commit-without-all-votes"),
-            }
-        }
         let meta = new_meta(self.env, 0, Version::Resp2);
         let discarded_reply = self.env.discarded_reply();
-        if !is_undecided {
-            if is_complete && !votes.has(Vote::Prepared) {
+        match resolve(*is_undecided, responses) {
+            Resolution::AskAgain => {}
+            Resolution::Forget => {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
             }
-        } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
-            self.env.stat(Counter::TransactionRecoveries, 1);
-            // A partition that has a new primary by now is recovered by that primary.
-            self.local().executor(&meta, discarded_reply, |executor| executor.commit(*id, routes, false));
-        } else if votes.has(Vote::Absent) {
-            self.env.stat(Counter::TransactionRecoveries, 1);
-            self.local().executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
+            Resolution::Commit => {
+                self.env.stat(Counter::TransactionRecoveries, 1);
+                // A partition that has a new primary by now is recovered by that primary.
+                self.local().executor(&meta, discarded_reply, |executor| executor.commit(*id, routes, false));
+            }
+            Resolution::Abort => {
+                self.env.stat(Counter::TransactionRecoveries, 1);
+                self.local().executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
+            }
         }
     }
 

@@ -19,7 +19,10 @@ impl TransactionRunner<'_> {
         for key in self.transactions.groups.keys() {
             let Some(mut group) = self.transactions.take_group(key) else { continue };
             let attempt = &mut group.attempt;
-            if attempt.rounds.sent > 0 && !attempt.is_unlocked && self.env.now >= attempt.heartbeat_at {
+            if attempt.rounds.sent > 0
+                && !attempt.coordinator.is_unlocked
+                && self.env.now >= attempt.heartbeat_at
+            {
                 attempt.heartbeat_at = self.env.now + HEARTBEAT_PERIOD;
                 self.tell_participants(&attempt.rounds, Header::of(Kind::Heartbeat, attempt.id));
             }

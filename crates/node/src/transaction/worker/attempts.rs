@@ -1,17 +1,17 @@
-//! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
+//! Drives a transaction through its attempts: carries out what the [`Coordinator`] decides, and retries or fails.
 
 use super::forwarded::{is_given_up, needs_completions, push_completions};
 use super::observation::count_call;
 use super::sending::HEARTBEAT_PERIOD;
 use crate::base::errors::CANNOT_PERSIST;
 use crate::base::{
-    CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
+    CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId,
 };
 use crate::partition::NO_REPLICAS;
 use crate::partition::locked_out;
 use crate::transaction::Rounds;
+use crate::transaction::coordinator::{Coordinator, Decision};
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
-use crate::transaction::time::outlasts;
 
 use crate::observation::worker::Note;
 use crate::transaction::worker::early_locks::EarlyLocks;
@@ -41,21 +41,10 @@ const EXTENSIONS_MAX: u8 = 3;
 /// Restarts without a wait, after which a transaction backs off: what refuses it may need this worker to end.
 const RESTARTS_IN_A_ROW_MAX: u32 = 8;
 
-/// What the responses to a round say, apart from their results.
-#[derive(Clone, Copy)]
-struct Responses {
-    /// One is missing.
-    is_unknown: bool,
-    is_committed: bool,
-    /// For how long none of the keys that were read without locks has changed.
-    unchanged: Duration,
-}
-
 /// What is next for a transaction.
 enum Turn {
     Plan,
-    /// The responses to a round with this `End` have arrived.
-    Responses(End, Result<Responses, Refused>),
+    Decided(Decision),
     Wait(Phase),
     /// Roll back the attempt, and retry if that can help.
     Retry(Refused),
@@ -110,14 +99,13 @@ impl TransactionRunner<'_> {
     /// Continues a transaction after its round has finished, or one participant has refused it.
     pub(crate) fn round_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
-        let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.env.now = self.env.node.clock.mono();
-        let responses = self.take_responses(&mut group, responses);
+        let decision = self.take_responses(&mut group, responses);
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
             self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });
         }
-        self.drive(key, group, Turn::Responses(end, responses), self.env.now + SLICE);
+        self.drive(key, group, Turn::Decided(decision), self.env.now + SLICE);
     }
 
     /// Continues a transaction that has yielded or paused; its scripts run until `until`.
@@ -138,8 +126,11 @@ impl TransactionRunner<'_> {
                     Turn::Wait(Phase::Yielded)
                 }
                 Turn::Plan => self.plan(key, &mut group, until),
-                Turn::Responses(end, Ok(responses)) => self.end_round(&mut group, end, responses),
-                Turn::Responses(_, Err(refused)) | Turn::Retry(refused) => {
+                Turn::Decided(Decision::Plan) => Turn::Plan,
+                Turn::Decided(Decision::Send(end)) => self.send_round(key, &mut group, end),
+                Turn::Decided(Decision::Commit { is_prepared }) => self.succeed(&mut group, is_prepared),
+                Turn::Decided(Decision::Abandon) => self.abandon(&mut group),
+                Turn::Decided(Decision::Abort(refused)) | Turn::Retry(refused) => {
                     restarts += 1;
                     match self.retry_group(&mut group, refused) {
                         Turn::Plan if restarts >= RESTARTS_IN_A_ROW_MAX => Turn::Wait(Phase::BackingOff),
@@ -173,13 +164,13 @@ impl TransactionRunner<'_> {
             }
             planned = push_completions(group, self.env).then_some(()).ok_or(Pause::Round);
         }
-        let Attempt { rounds, is_unlocked, script_time, before_member, .. } = &group.attempt;
+        let Attempt { ref rounds, script_time, before_member, .. } = group.attempt;
         let is_slow = patience::is_long(
             self.env,
             &group.attempt,
-            if group.is_pipeline() { Effort::default() } else { *before_member },
+            if group.is_pipeline() { Effort::default() } else { before_member },
         );
-        let end = match planned {
+        let is_complete = match planned {
             // Without guesses, scripts are quicker one by one at their primaries.
             Err(_)
                 if group.is_pipeline()
@@ -201,26 +192,10 @@ impl TransactionRunner<'_> {
                 self.begin_pause(key, group);
                 return Turn::Wait(Phase::Paused);
             }
-            Ok(()) if rounds.participants.is_empty() => return self.succeed(group, false),
-            Ok(()) if *is_unlocked && rounds.sent > 0 && rounds.queued_bytes() == 0 => {
-                return self.succeed(group, false);
-            }
-            _ if *is_unlocked && rounds.sent > 0 => return Turn::Retry(Refused::NeedsLocks),
-            _ if *is_unlocked => End::Unlocked,
-            Err(Pause::Round) => End::Continue,
-            // No lock is released before the last one has been taken.
-            Ok(()) if !rounds.has_writes && rounds.takes_more_locks() && rounds.participants.len() > 1 => {
-                if planted("skip-validation") {
-                    End::Validate
-                } else {
-                    End::Continue
-                }
-            }
-            Ok(()) if !rounds.has_writes => End::Validate,
-            Ok(()) if rounds.participants.len() == 1 => End::Decide,
-            Ok(()) => End::Prepare,
+            Err(Pause::Round) => false,
+            Ok(()) => true,
         };
-        self.send_round(key, group, end)
+        Turn::Decided(group.attempt.coordinator.planned(rounds, is_complete, self.env.routing.me))
     }
 
     /// Has the sender route its request again. A group is first split until that is alone.
@@ -236,12 +211,10 @@ impl TransactionRunner<'_> {
         let me = self.env.routing.me;
         let client = group.client();
         let rounds = &group.attempt.rounds;
-        // This node first: if it refuses, the others need not be asked.
-        let mut addressed = rounds.addressed(end);
-        addressed.sort_by_key(|at| rounds.participants[*at].node != me);
+        let addressed = group.attempt.coordinator.addressed.clone();
         let asker = client.unwrap_or_else(|| self.env.discarded_reply());
         let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
-        if rounds.is_unavailable || !nodes.all(|node| node == me || self.peers.link_to(node).is_some()) {
+        if !nodes.all(|node| node == me || self.peers.link_to(node).is_some()) {
             return Turn::Retry(Refused::Unavailable);
         }
         let orders_time = self.env.routing.orders_time();
@@ -249,8 +222,6 @@ impl TransactionRunner<'_> {
         let is_optional = group.is_pipeline() || group.attempt.guesses.has_open();
         let header = Header {
             age_us: group.age_us,
-            holds_locks: rounds.sent > 0 || addressed.len() > 1,
-            has_all_locks: !rounds.takes_locks || end == End::Decide,
             elapsed: self.env.now.since(group.attempt.began_at),
             uses_time: orders_time && rounds.uses_time,
             is_continued: orders_time && rounds.has_used_time,
@@ -261,11 +232,10 @@ impl TransactionRunner<'_> {
             } else {
                 patience::shared(self.env)
             },
-            ..Header::of(Kind::Step(end), group.attempt.id)
+            ..group.attempt.coordinator.header(rounds, end, group.attempt.id)
         };
         let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
         let is_alone = addressed.len() == 1;
-        group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
             let participant = &group.attempt.rounds.participants[at];
             let node = participant.node;
@@ -286,7 +256,7 @@ impl TransactionRunner<'_> {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
                     self.fan_outs.cancel(op);
                     group.attempt.rounds.round_sent();
-                    return Turn::Responses(end, self.take_responses(group, &[response]));
+                    return Turn::Decided(self.take_responses(group, &[response]));
                 }
                 Some(response) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(response))),
                 None => {}
@@ -294,58 +264,34 @@ impl TransactionRunner<'_> {
         }
         self.env.stat(Counter::TransactionRounds, 1);
         group.attempt.rounds.round_sent();
-        Turn::Wait(Phase::Round(end))
+        Turn::Wait(Phase::Round)
     }
 
-    fn take_responses(&mut self, group: &mut Group, responses: &[Vec<u8>]) -> Result<Responses, Refused> {
-        let mut is_unknown = false;
-        let mut is_committed = false;
-        let mut unchanged = Duration::MAX;
-        for (at, bytes) in std::mem::take(&mut group.attempt.addressed).into_iter().zip(responses) {
-            match response_of(bytes) {
-                Response::Refused(refused) => {
-                    group.note_refusal(at);
-                    return Err(refused);
-                }
-                Response::Done { is_committed: has_committed, unchanged_for, results } => {
-                    group.attempt.awaits_commit |= Response::announces_move(bytes);
-                    is_unknown |= !self.take_results(group, at, results);
-                    (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
-                }
-                Response::Unknown | Response::Votes(_) | Response::Completions(..) => is_unknown = true,
-            }
+    fn take_responses(&mut self, group: &mut Group, responses: &[Vec<u8>]) -> Decision {
+        let Group { attempt, members, .. } = group;
+        let elapsed = self.env.now.since(attempt.began_at);
+        let ran = |node, member, nanos| self.note_time_at(node, members, member, nanos);
+        let decision = attempt.coordinator.responded(&mut attempt.rounds, responses, elapsed, ran);
+        if decision == Decision::Plan && !attempt.coordinator.is_unlocked && !attempt.rounds.uses_time {
+            // It has only taken locks, so its time can still move behind the wait for them.
+            (attempt.began_at, attempt.began_us) = (self.env.now, self.env.node.clock.wall_us());
         }
-        Ok(Responses { is_unknown, is_committed, unchanged })
+        if let Some(node) = attempt.coordinator.refused_by {
+            group.note_refusal(node);
+        }
+        decision
     }
 
-    fn end_round(&mut self, group: &mut Group, end: End, responses: Responses) -> Turn {
-        let Responses { is_unknown, is_committed, unchanged } = responses;
-        let attempt = &mut group.attempt;
-        let round_trip = self.env.now.since(attempt.began_at);
-        match end {
-            End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
-                self.env.stat(Counter::InDoubt, group.members.len() as u64);
-                self.sender().report_unsent_messages(&group.attempt.published);
-                self.abort(group, Kind::Abandon);
-                self.answer_all(group, IN_DOUBT)
-            }
-            _ if is_unknown => Turn::Retry(Refused::Unavailable),
-            End::Unlocked if !outlasts(unchanged, round_trip) => Turn::Retry(Refused::NeedsLocks),
-            End::Continue if !attempt.rounds.uses_time => {
-                // It has only taken locks, so its time can still move behind the wait for them.
-                (attempt.began_at, attempt.began_us) = (self.env.now, self.env.node.clock.wall_us());
-                Turn::Plan
-            }
-
-            End::Continue | End::Unlocked => Turn::Plan,
-            End::Validate => self.succeed(group, false),
-            End::Prepare | End::Decide => self.succeed(group, !is_committed),
-        }
+    fn abandon(&mut self, group: &mut Group) -> Turn {
+        self.env.stat(Counter::InDoubt, group.members.len() as u64);
+        self.sender().report_unsent_messages(&group.attempt.published);
+        self.abort(group, Kind::Abandon);
+        self.answer_all(group, IN_DOUBT)
     }
 
     /// Answers the requests of a committed transaction, and notifies its participants if it `is_prepared`.
     fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
-        if is_prepared && !group.attempt.awaits_commit {
+        if is_prepared && !group.attempt.coordinator.awaits_commit {
             self.send_commit(group, Vec::new());
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
@@ -370,7 +316,7 @@ impl TransactionRunner<'_> {
             member.forwarded.take_if(|_| is_prepared);
             self.answer_member(member, reply);
         }
-        if group.attempt.awaits_commit {
+        if group.attempt.coordinator.awaits_commit {
             let replies = self.queues.deliveries.drain(first_reply..).collect();
             self.send_commit(group, replies);
             first_reply = self.queues.deliveries.len();
@@ -509,7 +455,7 @@ impl TransactionRunner<'_> {
             }
         }
         let rounds = std::mem::take(&mut group.attempt.rounds);
-        if rounds.sent > 0 && !group.attempt.is_unlocked {
+        if rounds.sent > 0 && !group.attempt.coordinator.is_unlocked {
             self.tell_participants(&rounds, Header::of(kind, group.attempt.id));
         }
     }
@@ -523,19 +469,19 @@ impl Transactions {
     fn begin_attempt(&mut self, env: &Env, group: &mut Group) -> Turn {
         self.last_id.sequence += 1;
         group.note_sharing();
+        // The event of a miss cannot be taken back, so it needs a commit.
+        let is_unlocked = !group.needs_locks
+            && group.members.iter().all(Member::may_go_unlocked)
+            && !env.wanted_events().tells_misses();
         group.attempt = Attempt {
             id: self.last_id,
             rounds: Rounds::new(self.last_id, group.needs_parts),
             began_at: env.now,
-            awaits_commit: group.members[0].orders_events && group.writes,
+            coordinator: Coordinator::new(is_unlocked, group.members[0].orders_events && group.writes),
             stores_version: env.routing.map.stores().version(),
             began_us: env.node.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
-            // The event of a miss cannot be taken back, so it needs a commit.
-            is_unlocked: !group.needs_locks
-                && group.members.iter().all(Member::may_go_unlocked)
-                && !env.wanted_events().tells_misses(),
             guesses: self.script_history.guesses_for(env, group),
             ..Attempt::default()
         };
@@ -558,10 +504,4 @@ fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
     let stores = env.routing.map.stores();
     let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
     !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
-}
-
-/// Decodes a participant's response, or the link's error in its place. Only a step that never ran, or did not
-/// write, gets TRYAGAIN.
-pub(super) fn response_of(bytes: &[u8]) -> Response<'_> {
-    if bytes == TRY_AGAIN { Response::Refused(Refused::Unavailable) } else { Response::decode(bytes) }
 }

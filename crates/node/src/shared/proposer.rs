@@ -4,8 +4,8 @@
 //! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as
 //! slow, and writes wait until it recovers, a learner replaces it, or the leader declares it failed.
 //!
-//! Sans-I/O: the control plane calls [`Coordinator::next`], proposes the changes through Raft and reports
-//! with [`Coordinator::resolved`]. Every change is a compare-and-set on its partition's epoch, so one whose
+//! Sans-I/O: the control plane calls [`Proposer::next`], proposes the changes through Raft and reports
+//! with [`Proposer::resolved`]. Every change is a compare-and-set on its partition's epoch, so one whose
 //! answer was lost can be applied only until the map shows a higher epoch. Until then its precautions stay in
 //! force (a promoted learner is required, commands for a partition being handed over are deferred), and an
 //! `Assert` is proposed to raise the epoch.
@@ -61,7 +61,7 @@ struct Pending {
 }
 
 /// The proposals of one node for the partitions it is primary of.
-pub struct Coordinator {
+pub struct Proposer {
     shared: Arc<Shared>,
     pending: BTreeMap<PartitionId, Pending>,
     /// [`DRAIN_MAX`], plus the time that replicas and transactions spend on the network.
@@ -82,11 +82,11 @@ pub struct Coordinator {
     slow: BTreeMap<PartitionId, (Mono, u64)>,
 }
 
-impl Coordinator {
-    /// A coordinator with nothing to do.
-    pub fn new(shared: Arc<Shared>) -> Coordinator {
+impl Proposer {
+    /// A proposer with nothing to do.
+    pub fn new(shared: Arc<Shared>) -> Proposer {
         let now = shared.node.clock.mono();
-        Coordinator {
+        Proposer {
             shared,
             pending: BTreeMap::new(),
             drain_max: DRAIN_MAX,
