@@ -536,3 +536,12 @@ fn a_follower_is_told_once_that_it_need_not_keep_a_large_record() {
 fn planted_bugs_are_caught() {
     assert!(stdx::planted::fails_with("skip-the-fence", rule_2_another_primary_epoch_is_refused));
 }
+
+#[test]
+fn a_deposed_primary_owns_up_to_its_uncommitted_records() {
+    stdx::planted::guards_against(&["truncate-by-watermark"], || {
+        let mut primary = streaming(&[PEER], &[]);
+        append(&mut primary, 2);
+        assert_eq!((primary.committed(), primary.into_log().last().counter), (0, 2));
+    });
+}

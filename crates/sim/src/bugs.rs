@@ -1,5 +1,5 @@
 //! Bugs planted in production code, switched on by name. Each breaks one rule of the design. A checker
-//! that has never found anything proves nothing, so `tests/planted.rs` requires that each is caught.
+//! that has never found anything proves nothing, so `simulate --bug` shows how soon each is found.
 
 /// A planted bug and the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::{MapCommand, Member, PartitionChange, PartitionOp};
 use std::net::SocketAddr;
+use stdx::planted::fails_with;
 use stdx::{Epoch, PartitionId, Random};
 
 const LEASE: Duration = Duration::from_millis(1_000);
@@ -226,10 +227,8 @@ fn two_nodes_never_serve_one_partition() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    assert!(stdx::planted::fails_with("grant-without-quorum", grants_end_a_lease_after_the_quorum_spoke));
-    assert!(stdx::planted::fails_with("forget-earlier-leases", a_new_leader_waits_for_grants_it_never_saw));
-    assert!(stdx::planted::fails_with(
-        "serve-by-an-old-map",
-        the_holder_counts_from_sending_and_waits_for_the_map
-    ));
+    assert!(fails_with("fail-over-at-once", a_new_leader_waits_for_grants_it_never_saw));
+    assert!(fails_with("grant-without-quorum", grants_end_a_lease_after_the_quorum_spoke));
+    assert!(fails_with("forget-earlier-leases", a_new_leader_waits_for_grants_it_never_saw));
+    assert!(fails_with("serve-by-an-old-map", the_holder_counts_from_sending_and_waits_for_the_map));
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use stdx::Random;
+use stdx::planted::fails_with;
 
 pub(super) fn member(id: u64, incarnation: u64) -> Member {
     let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
@@ -428,4 +429,21 @@ fn random_commands_keep_the_invariants() {
     }
     // The walk is worth something only if it reaches the interesting places.
     assert!(lost > 100 && failed_over > 100, "{lost} {failed_over}");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("change-without-comparing", a_change_is_a_compare_and_set));
+    assert!(fails_with("void-the-last-copy", a_dead_node_is_one_change));
+    assert!(fails_with("keep-the-old-membership", a_new_incarnation_has_lost_its_memory));
+}
+
+#[test]
+fn a_learner_never_takes_over() {
+    stdx::planted::guards_against(&["promote-a-learner"], || {
+        let mut map = with_in_sync(3, &[2]);
+        done(&mut map, 0, PartitionOp::AddLearner(NodeId(3)));
+        map.apply(&MapCommand::NodesDown(vec![(NodeId(1), 1)]));
+        assert_eq!(map.primary_of(PartitionId(0)), Some(NodeId(2)));
+    });
 }

@@ -250,4 +250,12 @@ mod tests {
         map.assignments[0].in_sync = vec![one, two];
         assert!(stopping.may_go(&map, one, later), "the other was started again");
     }
+
+    #[test]
+    fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with(
+            "leave-all-to-the-last-to-stop",
+            the_stop_that_ends_the_quorum_waits_for_two_copies_and_stays_in_sync
+        ));
+    }
 }

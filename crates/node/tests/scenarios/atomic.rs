@@ -465,3 +465,28 @@ fn rule_16_commands_received_before_a_close_are_executed() {
     cluster.check(reader, &format!("MGET {a} {b}"), "[\"-20\" \"20\"]");
     assert_eq!(cluster.nodes[2].shared.info().clients.connected, 1);
 }
+
+#[test]
+fn rule_14_a_new_primary_locks_what_was_prepared_until_it_knows_the_outcome() {
+    stdx::planted::guards_against(&["forget-a-prepare-at-failover", "recover-without-locks"], || {
+        let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+        let [a, b] = [0, 2].map(|node| {
+            let mut keys = (0..).map(|number| cluster.key_on(node, &format!("k{number}:")));
+            keys.find(|key| cluster.replicas_of(key) == [1]).expect("endless")
+        });
+        let (writer, reader) = (cluster.connect(2), cluster.connect(1));
+        // Both prepare, and the coordinator hears of only one.
+        cluster.net.stall(0, 2, true);
+        cluster.send(writer, &format!("MSET {a} 1 {b} 1"));
+        cluster.run(Duration::from_millis(20));
+        cluster.net.stall(2, 1, true);
+        cluster.nodes[0].paused = true;
+        cluster.fail_over(0);
+        cluster.run(Duration::from_millis(300));
+        cluster.send(reader, &format!("GET {a}"));
+        cluster.run(Duration::from_millis(100));
+        assert_eq!(cluster.reply(reader), None);
+        cluster.net.stall(2, 1, false);
+        assert_eq!(text(&cluster.wait(reader)), "\"1\"");
+    });
+}

@@ -328,3 +328,10 @@ fn a_stale_value_of_another_type_is_a_miss() {
     cluster.check(client, &format!("CACHE.FILL {key} {token} v"), "(1)");
     assert_eq!(waiting.map(|it| text(&cluster.wait(it))), [HIT; 3]);
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("fill-despite-an-invalidated-tag", writes_deletes_and_invalidations_void_a_token));
+    assert!(fails_with("keep-the-token-of-a-missing-key", writes_deletes_and_invalidations_void_a_token));
+    assert!(fails_with("keep-the-tokens-of-a-prefix", writes_deletes_and_invalidations_void_a_token));
+}

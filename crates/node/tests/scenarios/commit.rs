@@ -5,7 +5,9 @@ mod stopped;
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup, id, index_of};
 use cluster::map::{MapCommand, PartitionOp};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use stdx::planted::fails_with;
 
 const A_WHILE: Duration = Duration::from_millis(200);
 
@@ -48,6 +50,19 @@ fn rule_5_no_reply_before_the_replica_has_it() {
         assert_eq!(text(&cluster.wait(reader)), "\"new\"");
         assert_eq!(text(&cluster.wait(counter)), format!("[\"{key}\"]"));
     }
+}
+
+#[test]
+fn rule_5_one_replica_does_not_confirm_for_another_whose_link_is_broken() {
+    stdx::planted::guards_against(&["acknowledge-before-replicas", "drop-the-replica-late"], || {
+        let (mut cluster, key, replica) = with_key(Setup { copies: 3, ..Setup::default() });
+        let writer = cluster.connect(0);
+        sever(&mut cluster, 0, replica);
+        cluster.run(A_WHILE);
+        cluster.send(writer, &format!("SET {key} v"));
+        cluster.run(A_WHILE);
+        assert_eq!(cluster.reply(writer), None);
+    });
 }
 
 #[test]
@@ -299,7 +314,16 @@ fn rule_10_a_replica_applies_a_persist_that_arrives_after_the_deadline() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    assert!(stdx::planted::fails_with(
+    assert!(fails_with("read-uncommitted", rule_5_no_reply_before_the_replica_has_it));
+    assert!(fails_with(
+        "deny-what-is-in-doubt",
+        rule_9_a_forwarded_write_whose_link_breaks_gets_its_reply_and_a_read_is_repeated
+    ));
+    assert!(fails_with(
+        "retry-what-is-in-doubt",
+        rule_9_a_forwarded_write_whose_link_breaks_gets_its_reply_and_a_read_is_repeated
+    ));
+    assert!(fails_with(
         "expire-at-the-replica",
         rule_10_a_replica_applies_a_persist_that_arrives_after_the_deadline
     ));
@@ -309,7 +333,7 @@ fn planted_bugs_are_caught() {
 fn a_store_that_is_not_persisted_does_not_wait_for_the_disk() {
     let cluster = Cluster::empty(Setup { keeps: true, ..Setup::default() });
     for book in cluster.nodes.iter().flat_map(|node| &node.book) {
-        book.awaits_sync.store(true, std::sync::atomic::Ordering::Relaxed);
+        book.awaits_sync.store(true, Relaxed);
     }
     let mut cluster = cluster.settle();
     let (client, key) = (cluster.connect(0), cluster.key_on(1, "k"));
@@ -317,11 +341,30 @@ fn a_store_that_is_not_persisted_does_not_wait_for_the_disk() {
     cluster.check(client, "SELECT pages", "OK");
     cluster.check(client, &format!("INCR {key}"), "(1)");
     for book in cluster.nodes.iter().flat_map(|node| &node.book) {
-        book.is_stuck.store(true, std::sync::atomic::Ordering::Relaxed);
+        book.is_stuck.store(true, Relaxed);
     }
     cluster.check(client, &format!("INCR {key}"), "(2)");
     cluster.check(client, "SELECT 0", "OK");
     cluster.send(client, &format!("INCR {key}"));
     cluster.run(Duration::from_millis(100));
     assert_eq!(cluster.reply(client), None);
+}
+
+#[test]
+fn a_reply_waits_for_the_disk_of_each_copy() {
+    stdx::planted::guards_against(&["acknowledge-before-the-disk", "confirm-before-the-disk"], || {
+        let cluster = Cluster::empty(Setup { keeps: true, ..Setup::default() });
+        let books: Vec<_> = cluster.nodes.iter().filter_map(|node| node.book.clone()).collect();
+        books.iter().for_each(|book| book.awaits_sync.store(true, Relaxed));
+        let mut cluster = cluster.settle();
+        let (client, key) = (cluster.connect(0), cluster.key_on(0, "k"));
+        for stuck in [0, cluster.replicas_of(&key)[0]] {
+            books[stuck].is_stuck.store(true, Relaxed);
+            cluster.send(client, &format!("SET {key} v"));
+            cluster.run(A_WHILE);
+            assert_eq!(cluster.reply(client), None);
+            books[stuck].is_stuck.store(false, Relaxed);
+            assert_eq!(text(&cluster.wait(client)), "OK");
+        }
+    });
 }

@@ -4,6 +4,7 @@ use crate::harness::client::text;
 use crate::harness::{Cluster, Setup, id};
 use cluster::map::{PartitionOp, Role};
 use std::time::Duration;
+use stdx::planted::fails_with;
 
 fn role(cluster: &Cluster, node: usize, key: &str) -> Role {
     cluster.control.map.role_of(id(node), cluster.partition_of(key))
@@ -153,6 +154,38 @@ fn rule_8_a_handover_holds_clients_and_loses_nothing() {
 }
 
 #[test]
+fn rule_8_the_source_of_a_handover_can_take_over_again_at_once() {
+    stdx::planted::guards_against(&["delete-the-source-early"], || {
+        let (mut cluster, key, source) = displaced();
+        let client = cluster.connect(source);
+        cluster.check(client, &format!("SET {key} v"), "OK");
+        cluster.control.coordinates = true;
+        cluster.until("a proposal", |cluster| !proposed(cluster).is_empty());
+        cluster.nodes[0].paused = true;
+        cluster.until("handed over", |cluster| role(cluster, 0, &key) == Role::Primary);
+        cluster.fail_over(0);
+        cluster.run(Duration::from_millis(300));
+        cluster.check(client, &format!("GET {key}"), "\"v\"");
+    });
+}
+
+#[test]
+fn rule_8_the_source_of_a_handover_serves_nothing_until_it_knows_the_outcome() {
+    stdx::planted::guards_against(&["serve-during-a-hand-over"], || {
+        let (mut cluster, key, source) = displaced();
+        let client = cluster.connect(source);
+        cluster.control.coordinates = true;
+        cluster.until("a proposal", |cluster| !proposed(cluster).is_empty());
+        cluster.nodes[source].isolated = true;
+        cluster.send(client, &format!("GET {key}"));
+        cluster.run(Duration::from_millis(20));
+        assert_eq!(cluster.reply(client), None);
+        cluster.nodes[source].isolated = false;
+        assert_eq!(text(&cluster.wait(client)), "nil");
+    });
+}
+
+#[test]
 fn rule_8_a_handover_that_cannot_drain_is_aborted() {
     let (mut cluster, key, primary) = displaced();
     let tag = key.clone();
@@ -273,13 +306,7 @@ fn a_replica_that_has_missed_its_removal_is_not_promoted() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    assert!(stdx::planted::fails_with("assume-it-failed", rule_8_the_epoch_is_raised_after_a_lost_answer));
-    assert!(stdx::planted::fails_with(
-        "drop-without-lease",
-        a_primary_that_was_paused_gives_its_replicas_time_to_confirm
-    ));
-    assert!(stdx::planted::fails_with(
-        "attach-by-an-old-map",
-        a_replica_that_has_missed_its_removal_is_not_promoted
-    ));
+    assert!(fails_with("assume-it-failed", rule_8_the_epoch_is_raised_after_a_lost_answer));
+    assert!(fails_with("drop-without-lease", a_primary_that_was_paused_gives_its_replicas_time_to_confirm));
+    assert!(fails_with("attach-by-an-old-map", a_replica_that_has_missed_its_removal_is_not_promoted));
 }

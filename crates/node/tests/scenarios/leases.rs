@@ -4,6 +4,7 @@ use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup};
 use node::stats::Counter;
 use std::time::Duration;
+use stdx::planted::fails_with;
 
 #[test]
 fn rule_3_an_isolated_primary_answers_nothing_stale() {
@@ -113,8 +114,6 @@ fn rule_4_a_pause_is_noticed_for_forwarded_requests() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    assert!(stdx::planted::fails_with(
-        "check-the-lease-first",
-        rule_4_a_pause_between_the_value_and_the_reply_is_noticed
-    ));
+    assert!(fails_with("serve-without-lease", rule_3_an_isolated_primary_answers_nothing_stale));
+    assert!(fails_with("check-the-lease-first", rule_4_a_pause_between_the_value_and_the_reply_is_noticed));
 }

@@ -5,10 +5,11 @@ mod leases;
 mod order;
 
 use crate::harness::client::{ClientId, text};
-use crate::harness::{Cluster, Setup, fails_with};
+use crate::harness::{Cluster, Setup};
 use node::stats::Counter;
 use std::time::Duration;
 use stdx::Wall;
+use stdx::planted::guards_against;
 
 /// Enough for any message that is not held up, and far less than a read lease.
 const MOMENT: Duration = Duration::from_millis(30);
@@ -81,12 +82,6 @@ impl Scene {
     }
 }
 
-/// Runs a test, which must fail with the bug.
-fn guards_against(bug: &'static str, test: fn()) {
-    test();
-    assert!(fails_with(bug, test), "{bug} goes unnoticed");
-}
-
 #[test]
 fn a_replica_answers_reads_of_content_as_its_primary_does() {
     let mut scene = Scene::leased(Setup::default());
@@ -128,7 +123,7 @@ fn no_replica_answers_where_that_is_off_or_unsafe() {
 
 #[test]
 fn a_write_is_announced_only_when_the_replicas_that_answer_have_it() {
-    guards_against("announce-an-unconfirmed-write", || {
+    guards_against(&["announce-an-unconfirmed-write"], || {
         for listen in [
             ["HELLO 3", "CLIENT TRACKING ON BCAST"],
             ["CONFIG SET notify-keyspace-events KEA", "SUBSCRIBE __keyspace@0__:$"],
@@ -166,7 +161,7 @@ fn a_writer_gets_its_invalidation_no_later_than_its_reply() {
 
 #[test]
 fn a_replica_does_not_show_what_another_lacks() {
-    guards_against("read-unconfirmed-at-a-replica", || {
+    guards_against(&["read-unconfirmed-at-a-replica"], || {
         for (write, after) in [("SET $ new", "\"new\""), ("DEL $", "nil"), ("DELPREFIX $", "nil")] {
             let mut scene = Scene::leased(Setup { copies: 3, ..Setup::default() });
             scene.cluster.net.stall(0, scene.third, true);
@@ -182,7 +177,7 @@ fn a_replica_does_not_show_what_another_lacks() {
 
 #[test]
 fn a_transaction_is_visible_before_its_commit_record_arrives() {
-    guards_against("read-past-a-prepare", || {
+    guards_against(&["read-past-a-prepare"], || {
         let mut scene = Scene::leased(Setup::default());
         let several = format!("MSET $ new {} new", scene.cluster.key_on(scene.third, "other"));
         for (write, after) in
@@ -197,7 +192,7 @@ fn a_transaction_is_visible_before_its_commit_record_arrives() {
 
 #[test]
 fn the_primary_decides_about_keys_and_fields_that_expire_soon() {
-    guards_against("expire-by-the-replicas-clock", || {
+    guards_against(&["expire-by-the-replicas-clock"], || {
         let mut scene = Scene::leased(Setup::default());
         scene.call(scene.writer, "PEXPIRE $ 500");
         assert!(!scene.comes_to_answer("GET $"));

@@ -7,6 +7,7 @@ use cluster::map::Role;
 use commands::info::SyncInfo;
 use std::time::Duration;
 use stdx::PartitionId;
+use stdx::planted::fails_with;
 
 const KEYS: u64 = 4_000;
 const KEEPS: Setup = Setup {
@@ -354,4 +355,9 @@ fn an_interrupted_sync_restarts_and_leaves_no_copy_marked_complete() {
         scene.check_copies();
     }
     assert!(crashes > 2 && differences > 12, "{crashes} crashes, {differences} syncs by difference");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("forget-the-deleted", a_resync_keeps_deletions_and_expiry_times));
 }

@@ -403,3 +403,8 @@ fn a_tag_without_keys_still_voids_its_pending_fills() {
     fill_after_a_search();
     assert!(fails_with("search-tags-without-voiding", fill_after_a_search));
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("invalidate-without-replicas", a_new_primary_hides_and_removes_what_was_invalidated));
+}

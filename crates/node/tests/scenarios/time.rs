@@ -8,6 +8,7 @@ use cluster::map::PartitionOp;
 use protocol::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use stdx::planted::fails_with;
 
 const NOW: &str = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end ";
 /// Stores its time in its keys and arguments, and gives that time and by how much it follows the stored ones.
@@ -190,12 +191,13 @@ fn the_time_of_a_script_is_logged() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    assert!(stdx::planted::fails_with(
+    assert!(fails_with(
+        "take-the-coordinators-time",
+        rule_21_time_follows_the_order_of_scripts_whatever_the_clocks_show
+    ));
+    assert!(fails_with(
         "forget-the-time-at-failover",
         rule_21_time_does_not_go_back_with_a_new_primary_unless_a_clock_was_wrong
     ));
-    assert!(stdx::planted::fails_with(
-        "keep-the-time-while-waiting",
-        rule_21_a_ttl_counts_from_after_the_wait_for_a_lock
-    ));
+    assert!(fails_with("keep-the-time-while-waiting", rule_21_a_ttl_counts_from_after_the_wait_for_a_lock));
 }

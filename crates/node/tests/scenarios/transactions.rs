@@ -8,6 +8,7 @@ use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
 use cluster::map::{MapCommand, PartitionOp};
 use std::time::Duration;
+use stdx::planted::fails_with;
 
 /// Of `return redis.call('get', KEYS[1])`.
 const GET_DIGEST: &str = "4e6d8fc8bb01276962cce5371fa795a7763657ae";
@@ -403,4 +404,13 @@ fn a_pause_of_writes_holds_transactions_that_write() {
     cluster.run(Duration::from_millis(500));
     assert_eq!(cluster.reply(writer), None);
     assert_eq!(text(&cluster.wait(writer)), "[OK]");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("skip-the-watch", a_watched_key_on_any_primary_decides));
+    assert!(fails_with(
+        "forget-what-was-watched",
+        a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever_it_has_moved
+    ));
 }

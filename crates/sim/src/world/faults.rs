@@ -443,6 +443,7 @@ mod tests {
     use crate::setup::Setup;
     use cluster::MemberState;
     use cluster::planner;
+    use stdx::planted::guards_against;
 
     /// Longer than any timeout for a leaving member.
     const LONG: Duration = Duration::from_secs(60);
@@ -511,6 +512,42 @@ mod tests {
         world.isolate(leader);
         world.start(wiped);
         assert!(!world.until(Duration::from_secs(10), |world| leads(world, stale)));
+    }
+
+    fn three_nodes() -> World {
+        let mut world = World::new(Setup { clients: 0, ..Setup::of_seed(1, 3) });
+        world.start_missing(3);
+        assert!(
+            world.until(LONG, |world| crate::run::is_settled(world, 3) && crate::failover::has_voters(world))
+        );
+        world
+    }
+
+    #[test]
+    fn a_lease_runs_out_while_its_machine_is_suspended() {
+        guards_against(&["stop-the-clock-in-suspend"], || {
+            let mut world = three_nodes();
+            world.pause(2, Standstill::Suspended);
+            world.until(Duration::from_secs(2), |_| false);
+            world.resume(2);
+            assert_eq!(world.machines[2].awake().unwrap().shared.serves_now(), []);
+        });
+    }
+
+    /// That voter may be the only one whose log is not an old copy.
+    #[test]
+    fn after_an_outage_the_first_election_waits_for_a_late_voter() {
+        guards_against(&["elect-the-first-to-return"], || {
+            let mut world = three_nodes();
+            let leader = |world: &World| {
+                world.machines.iter().position(|it| it.process.iter().any(|it| it.control.leads()))
+            };
+            let late = leader(&world);
+            (0..3).for_each(|node| world.end_process(node));
+            (0..3).filter(|node| Some(*node) != late).for_each(|node| world.start(node));
+            assert!(!world.until(cluster::raft::LATE_START_MAX, |world| leader(world).is_some()));
+            assert!(world.until(LONG, |world| leader(world).is_some()));
+        });
     }
 
     #[test]

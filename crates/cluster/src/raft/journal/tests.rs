@@ -3,6 +3,7 @@
 use super::super::disk::MemoryDisk;
 use super::*;
 use crate::AgreedUpdate;
+use stdx::planted::fails_with;
 
 fn entry(index: u64) -> Entry<TypeConfig> {
     let log_id = LogId::new(CommittedLeaderId::new(3, 1), index);
@@ -171,4 +172,9 @@ async fn a_log_that_the_first_release_purged_too_early_opens() {
     disk.append(&[encode(&Record::Entry(entry(1_301)))]).expect("memory");
     let error = Journal::open(disk, 7).err().expect("an entry that may count is not dropped").to_string();
     assert!(error.contains("lacks the snapshot"), "{error}");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("purge-before-the-snapshot", a_purge_waits_for_its_snapshot));
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::leader::leader_term::tests::member;
 use cluster::MapCommand;
+use stdx::planted::fails_with;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -144,4 +145,9 @@ fn a_partition_that_an_old_directory_lacks_is_looked_for_elsewhere() {
     let with_other_data = Member { recovered: vec![(PartitionId(1), Epoch(1))], ..member(ONE) };
     assert_eq!(last_copies(&map, &with_other_data), [PARTITION]);
     assert_eq!(last_copies(&map, &member(ONE)), [], "it has lost everything");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(fails_with("trust-the-shorter-log", the_newest_copy_wins_in_any_order));
 }

@@ -10,7 +10,7 @@ use store::eviction::{Policy, Rule, Scope};
 
 #[test]
 fn idle_time_and_frequency_count_reads_at_replicas() {
-    guards_against("ignore-reads-at-replicas", || {
+    guards_against(&["ignore-reads-at-replicas"], || {
         let mut scene = Scene::new(Setup::default());
         scene.cluster.clock.advance(Duration::from_secs(10));
         assert!(scene.comes_to_answer("EXISTS $"));

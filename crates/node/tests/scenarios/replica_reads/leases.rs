@@ -30,13 +30,13 @@ fn drain_write_and_read(mut scene: Scene) {
 #[test]
 fn a_replica_is_dropped_only_after_its_lease() {
     for bug in ["drop-a-reading-replica", "read-without-a-read-lease"] {
-        guards_against(bug, || drain_write_and_read(cut_off()));
+        guards_against(&[bug], || drain_write_and_read(cut_off()));
     }
 }
 
 #[test]
 fn a_new_primary_honours_the_leases_of_the_former() {
-    guards_against("forget-inherited-read-leases", || {
+    guards_against(&["forget-inherited-read-leases"], || {
         let mut scene = cut_off();
         scene.cluster.change(&scene.key, PartitionOp::HandOver { to: id(scene.third) });
         scene.cluster.deliver_map(0);

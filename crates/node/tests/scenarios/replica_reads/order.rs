@@ -15,7 +15,7 @@ fn lagging(setup: Setup) -> (Scene, String) {
 
 #[test]
 fn a_pipeline_reads_its_own_writes() {
-    guards_against("overtake-at-the-replica", || {
+    guards_against(&["overtake-at-the-replica"], || {
         let mut scene = Scene::leased(Setup::default());
         for (write, read, value) in [
             ("SET $ a", "GET $", "\"a\""),
@@ -32,7 +32,7 @@ fn a_pipeline_reads_its_own_writes() {
 
 #[test]
 fn rule_16_an_ordered_command_waits_until_earlier_writes_are_confirmed() {
-    guards_against("notify-before-the-replicas", || {
+    guards_against(&["notify-before-the-replicas"], || {
         for (command, has_strict_pipelines) in [
             ("LPUSH # a", false),
             ("MSET # a {#}b b", false),
@@ -74,7 +74,7 @@ fn a_message_follows_the_write_before_it() {
 
 #[test]
 fn watch_an_abort_and_a_token_wait_for_the_write_that_they_follow() {
-    guards_against("build-on-an-unconfirmed-write", || {
+    guards_against(&["build-on-an-unconfirmed-write"], || {
         let (mut scene, _) = lagging(Setup::default());
         let clients = [0, 0, scene.third, 0].map(|node| scene.cluster.connect(node));
         scene.call(clients[0], "WATCH $");
@@ -96,7 +96,7 @@ fn watch_an_abort_and_a_token_wait_for_the_write_that_they_follow() {
 /// written, the key must be new everywhere.
 #[test]
 fn rule_13_a_request_on_several_partitions_keeps_its_place_among_replica_reads() {
-    guards_against("build-on-an-unconfirmed-write", || {
+    guards_against(&["build-on-an-unconfirmed-write"], || {
         let script = "EVAL return{redis.call('get',KEYS[1]),redis.call('get',KEYS[2])} 2 $ #";
         for (command, is_remote) in
             [("MGET $ #", false), ("MGET $ #", true), (script, false), ("COPY # $ REPLACE", false)]
