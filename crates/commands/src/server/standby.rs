@@ -48,7 +48,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: 1,
         since: "0.3.0",
         summary: "Lets a standby that has stopped replace its keys with those of its source.",
-        is_new: |_| true,
+        // A standby also stops while its upgrade is not final, and older nodes ignore the consent.
+        is_new: |_| false,
         run: Run::Agree(resync),
         ..REPLICAOF
     },

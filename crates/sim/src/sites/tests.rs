@@ -105,6 +105,7 @@ fn a_source_without_a_lineage_is_judged_by_the_keys_of_all_its_nodes() -> Outcom
     let mut run = Run::new(Setup::of_seed(1, NODES));
     let source = &mut run.pair.sites[0].setup;
     (source.has_previous_level, source.is_persistent) = (true, false);
+    run.pair.sites[1].setup.has_previous_level = true;
     run.begin()?;
     fill(&mut run, 0..1_000, 16)?;
     await_size(&mut run)?;
@@ -113,7 +114,9 @@ fn a_source_without_a_lineage_is_judged_by_the_keys_of_all_its_nodes() -> Outcom
     run.ledger.think_time_max = None;
     super::restart(&mut run, 0, NODES)?;
     run.until("the standby stops", |run| run.state(1).stop == Some(Stop::SourceLoss))?;
-    require(size_of(&mut run, at(1, 0))? > Some(1_100), "it keeps its keys")
+    require(size_of(&mut run, at(1, 0))? > Some(1_100), "it keeps its keys")?;
+    run.order(1, "RESYNC")??;
+    await_size(&mut run)
 }
 
 #[test]
