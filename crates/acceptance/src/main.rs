@@ -48,7 +48,7 @@ fn main() -> ExitCode {
 
 fn usage() -> String {
     let mut text = String::from(
-        "usage: acceptance NAME...|all [--short] [--compressed] [--rounds N] [--operations N] [--seed N] [--binary PATH]\n       acceptance differential [--commands N] [--seed N] [--family NAME]...\n\nruns:\n",
+        "usage: acceptance NAME...|all [--short] [--compressed] [--rounds N] [--operations N] [--seed N] [--binary PATH]\n       acceptance nemesis [--with OPTION=VALUE,...]\n       acceptance differential [--commands N] [--seed N] [--family NAME]...\n\nruns:\n",
     );
     for scenario in SCENARIOS {
         text.push_str(&format!("  {:<16} {}\n", scenario.name, scenario.what));

@@ -7,6 +7,7 @@
 use crate::delay::DelayProxy;
 use crate::http_client::HttpClient;
 use crate::machine::Machine;
+pub use crate::network::Host;
 use crate::ports::free_ports;
 use crate::resp_client::{Reply, RespClient};
 use crate::{Error, Result};
@@ -41,17 +42,8 @@ pub struct Options {
     pub hosts: Vec<Host>,
     /// Whether every node has its own disk and clock; needs root.
     pub machines: bool,
-    /// The round trip that is added to the links between nodes on loopback. Gossip stays direct.
+    /// The round trip that is added to the links between nodes. Gossip stays direct.
     pub round_trip: Duration,
-}
-
-/// A network namespace with an address that the others reach.
-#[derive(Clone, Debug)]
-pub struct Host {
-    /// Its name, as `ip netns` knows it.
-    pub namespace: String,
-    /// Its address.
-    pub address: Ipv4Addr,
 }
 
 impl Options {
@@ -299,7 +291,8 @@ impl Cluster {
         }
         self.gossip.push(at(gossip));
         if !self.options.round_trip.is_zero() {
-            let proxy = DelayProxy::start(at(http), self.options.round_trip)?;
+            let start = || Ok(DelayProxy::start(at(http), self.options.round_trip)?);
+            let proxy = host.map_or_else(start, |host| host.run(start))?;
             command.extend(["--advertise-http-port".to_owned(), proxy.address.port().to_string()]);
             self.proxies.push(proxy);
         }

@@ -14,6 +14,8 @@ pub struct Context {
     pub short: bool,
     /// Whether the scenarios that heed it compress every value.
     pub compresses: bool,
+    /// The options of the nemesis that no seed draws, as in `log=always,standby=no`.
+    pub options: String,
     /// Overrides a scenario's number of rounds.
     pub rounds: Option<u64>,
     /// Overrides a scenario's number of operations or cases.
@@ -36,6 +38,7 @@ impl Context {
             binary: root.join("target/dist/hypercache"),
             short: false,
             compresses: false,
+            options: String::new(),
             rounds: None,
             operations: None,
             families: Vec::new(),
@@ -50,6 +53,7 @@ impl Context {
             match argument.as_str() {
                 "--short" => context.short = true,
                 "--compressed" => context.compresses = true,
+                "--with" => context.options.clone_from(value()?),
                 "--rounds" => context.rounds = Some(value()?.parse()?),
                 "--family" => context.families.push(value()?.clone()),
                 "--operations" | "--commands" => context.operations = Some(value()?.parse()?),

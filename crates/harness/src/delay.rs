@@ -1,7 +1,7 @@
-//! A TCP proxy on loopback that makes a server seem far away. Unlike netem it needs no root and no kernel module.
+//! A TCP proxy beside a server that makes it seem far away. Unlike netem it needs no root and no kernel module.
 
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -25,7 +25,7 @@ pub struct DelayProxy {
 impl DelayProxy {
     /// Adds half of `round_trip` to each direction of every connection to `server`.
     pub fn start(server: SocketAddr, round_trip: Duration) -> io::Result<DelayProxy> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let listener = TcpListener::bind((server.ip(), 0))?;
         let proxy = DelayProxy {
             address: listener.local_addr()?,
             is_dropped: Arc::default(),
@@ -100,6 +100,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration, budget: Arc<At
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::Ipv4Addr;
 
     #[test]
     fn all_bytes_come_back_in_order_and_no_sooner_than_the_round_trip() {

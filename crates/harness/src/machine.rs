@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-const DISK_MEGABYTES: usize = 64;
+const DISK_MEGABYTES: usize = 192;
 const CLOCK_SOURCE: &str = include_str!("machine/clock.c");
 
 /// The disk and the clock of one node.

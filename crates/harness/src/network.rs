@@ -5,7 +5,6 @@
 //! scenario and removed afterwards, and no traffic reaches an existing network.
 
 use crate::Result;
-use crate::cluster::Host;
 use crate::report::Report;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
@@ -48,6 +47,27 @@ pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report>
     network.at_clients(|| play(&network))
 }
 
+/// A network namespace with an address that the others reach.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// Its name, as `ip netns` knows it.
+    pub namespace: String,
+    /// Its address.
+    pub address: Ipv4Addr,
+}
+
+impl Host {
+    /// Runs `play`, and all that it spawns, on this host.
+    pub(crate) fn run<R: Send>(&self, play: impl FnOnce() -> Result<R> + Send) -> Result<R> {
+        let moved = || {
+            let namespace = File::open(format!("/run/netns/{}", self.namespace))?;
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            play()
+        };
+        thread::scope(|scope| scope.spawn(moved).join().expect("a run does not panic"))
+    }
+}
+
 impl Network {
     /// Creates `nodes` hosts for nodes, and one for clients.
     pub fn new(nodes: usize) -> Result<Network> {
@@ -86,12 +106,7 @@ impl Network {
 
     /// Runs `play`, and all that it spawns, on the clients' host. The calling thread keeps its namespace.
     pub fn at_clients<R: Send>(&self, play: impl FnOnce() -> Result<R> + Send) -> Result<R> {
-        let moved = || {
-            let namespace = File::open(format!("/run/netns/{}", self.host(self.clients()).namespace))?;
-            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-            play()
-        };
-        thread::scope(|scope| scope.spawn(moved).join().expect("a run does not panic"))
+        self.host(self.clients()).run(play)
     }
 
     /// Gives a host an address that none has had before.

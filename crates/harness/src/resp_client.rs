@@ -204,7 +204,7 @@ fn invalid(what: &str) -> io::Error {
 
 /// Errors that promise the command was not executed (the design's rule 9).
 const NOT_EXECUTED: &[&str] =
-    &["TRYAGAIN", "CLUSTERDOWN", "NOREPLICAS", "MISCONF", "LOADING", "MOVED", "FENCED", "BUSY "];
+    &["TRYAGAIN", "CLUSTERDOWN", "NOREPLICAS", "MISCONF", "LOADING", "MOVED", "FENCED", "BUSY ", "OOM "];
 
 /// Reads a write's reply as what is known afterwards.
 pub fn outcome_of(reply: io::Result<Reply>) -> Outcome {

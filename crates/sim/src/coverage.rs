@@ -1,9 +1,9 @@
 //! Which options and faults have met in a campaign. Two meet when one run has both.
 
-use crate::options::{OPTIONS, Options};
 use crate::setup::Report;
 use crate::world::faults;
 use std::collections::{BTreeMap, BTreeSet};
+use workload::{OPTIONS, Options};
 
 /// Without logs a blackout leaves nothing to check, and the latest level has nothing to finalize.
 const IMPOSSIBLE: [[&str; 2]; 2] = [["Blackout", "log=no"], ["Finalize", "level=latest"]];

@@ -57,7 +57,8 @@ mod world;
 
 pub use bugs::{BUGS, Bug};
 pub use coverage::Coverage;
-pub use options::Options;
+pub use options::with_options;
 pub use run::{run, run_with};
 pub use scale::{Scale, scale};
 pub use setup::{Report, Setup};
+pub use workload::Options;

@@ -61,7 +61,7 @@ impl Arguments {
 
     fn setup(&self, seed: u64) -> Setup {
         let plain = Setup::of_seed(seed, self.nodes);
-        let usual = self.options(seed).map_or(plain, |options| options.apply(plain));
+        let usual = self.options(seed).map_or(plain, |options| sim::with_options(plain, &options));
         let is_mode = |name| self.mode.as_deref() == Some(name);
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),

@@ -55,8 +55,10 @@ fn a_wrong_recovery_from_a_power_loss_is_found() {
 fn a_bug_that_needs_two_options_is_found_when_they_meet() {
     let fails_with = |name: Option<&'static str>, options: &str| {
         let options = Options::of_seed(0).with(&format!("simplest,{options}")).expect("they exist");
-        let setup =
-            Setup { fault_time: std::time::Duration::from_secs(2), ..options.apply(Setup::of_seed(0, 3)) };
+        let setup = Setup {
+            fault_time: std::time::Duration::from_secs(2),
+            ..sim::with_options(Setup::of_seed(0, 3), &options)
+        };
         sim::run_with(setup, name.map(|name| sim::Bug { name, what: "" }).as_ref()).violations.join("\n")
     };
     let bug = Some("hide-evictions-from-followers");

@@ -27,6 +27,8 @@ const WORDS: [&str; 8] = ["order", "customer", "shipped", "invoice", "pending", 
 pub struct DocumentOptions {
     /// The longest content. The mean is half of it.
     pub bytes_max: usize,
+    /// The database of those outside the store.
+    pub db: u8,
     /// The rules of a store for every second shelf, as `STORE CREATE` takes them.
     pub store_rules: Option<&'static str>,
     /// Hashes and JSON values are indexed, and clients search them.
@@ -105,7 +107,10 @@ impl Documents {
         let store =
             self.options.store_rules.map(|rules| format!("STORE CREATE documents DB {STORE_DB} {rules}"));
         let mut lines = Vec::from_iter(store);
-        for db in BTreeSet::from([0, self.database(1)]).into_iter().filter(|_| self.options.are_indexed) {
+        for db in BTreeSet::from([self.database(0), self.database(1)])
+            .into_iter()
+            .filter(|_| self.options.are_indexed)
+        {
             lines.extend([
                 format!("SELECT {db}"),
                 format!("FT.CREATE Hash{db} ON HASH PREFIX 1 doc: SCHEMA shelf TAG"),
@@ -137,6 +142,12 @@ impl Documents {
             _ => return self.begin_writes(client, now),
         };
         self.send(client, shelf, steps, now)
+    }
+
+    /// Begins to delete all of a shelf.
+    pub fn begin_deletes(&mut self, client: usize, shelf: usize, now: Mono) -> Vec<CommandLine> {
+        self.numbers_on(shelf).for_each(|number| self.documents[number].may_be_gone = true);
+        self.send(client, shelf, self.numbers_on(shelf).map(Step::Delete).collect(), now)
     }
 
     /// Begins to write a few new documents.
@@ -206,7 +217,7 @@ impl Documents {
     }
 
     fn database(&self, shelf: usize) -> u8 {
-        if self.options.store_rules.is_some() && shelf % 2 == 1 { STORE_DB } else { 0 }
+        if self.options.store_rules.is_some() && shelf % 2 == 1 { STORE_DB } else { self.options.db }
     }
 
     fn numbers_on(&self, shelf: usize) -> std::ops::Range<usize> {

@@ -36,7 +36,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 pub(crate) fn run_others(context: &Context) -> Result<Report> {
     let context = Context { compresses: true, ..context.clone() };
     let mut report = Report::default();
-    for run in [crate::differential::run, super::nemesis::run, super::memory::resident::run] {
+    for run in [crate::differential::run, super::memory::resident::run] {
         report.append(run(&context)?);
     }
     Ok(report)

@@ -238,7 +238,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "compressed",
-        what: "differential, nemesis and resident-memory with `compression always`",
+        what: "differential and resident-memory with `compression always`",
         run: compression::run_others,
     },
     Scenario {

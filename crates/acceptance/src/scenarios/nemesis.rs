@@ -5,38 +5,47 @@
 //! acknowledged; no read may ever be older than that (see `registers`). Other clients contend for a few keys,
 //! whose histories must be linearizable (see `contenders`). Still others run multi-key transactions, which
 //! must be atomic and strictly serializable, or use the cluster as a cache (see [`multi_key`]).
+//! Each cluster draws the simulator's [`options`], so it may be full of [`documents`], have [`followers`], or be upgraded meanwhile.
 //! Total outages follow, on a cluster with logs (see [`outage`]).
 
+mod documents;
 pub(super) mod exactly_once;
 mod faults;
+mod followers;
 mod multi_key;
+mod options;
 mod outage;
 
 use crate::models::contenders::Contenders;
 use crate::models::registers::Registers;
+use crate::scenarios::sites::contents::await_equal;
+use documents::DocumentClients;
 use faults::{FAULTS, Fault, Trouble};
 use harness::Result;
-use harness::cluster::{Cluster, Options};
+use harness::cluster::{self, Cluster, FORM_TIMEOUT};
 use harness::context::Context;
 use harness::network::Network;
 use harness::report::Report;
 use harness::resp_client::RespClient;
-use multi_key::MultiKey;
+use multi_key::{MultiKey, lock};
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use stdx::Random;
-use workload::Figures;
+use workload::{Figures, Options};
 
-/// The short pass always has the same faults, so that the same code gives the same result.
-const SHORT_SEED: u64 = 1_496_149_859;
+/// The short form always has the same three nodes and faults, and all features that users run together.
+const SHORT_SEED: u64 = 1_496_149_860;
+const SHORT_OPTIONS: &str = "simplest,maxmemory=allkeys,compression=auto,store=evicting,indexes=yes,log=everysec,workers=2,\
+                             distance=1ms,standby=yes,backups=yes";
 /// Sizes of clusters, one after the other.
 const SIZES: [usize; 3] = [3, 5, 7];
-/// The multi-key operations that count are those of clusters up to this size.
-const COUNTED_NODES_MAX: usize = 5;
-/// Operations on several keys that have to be acknowledged in those, in the long form and in the short one.
+/// Enough to upgrade the largest cluster.
+const ROUNDS_PER_CLUSTER: u64 = 8;
+/// Operations on several keys that have to be acknowledged, in the long form and in the short one.
 const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
 /// Within this many operations, every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
@@ -60,47 +69,49 @@ const STRIDE: usize = 5;
 const ALONE_ONE_IN: u64 = 3;
 const GUEST_ONE_IN: u64 = 4;
 
-/// Runs the same number of rounds for each cluster size.
+/// Plays the rounds on one cluster after the other. The seed of a cluster draws its size, options and faults.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     if !rustix::process::geteuid().is_root() {
         return Ok(Report::not_for_here("hosts of our own are for root to make"));
     }
-    let mut report = Report::default();
-    let sizes = if context.short { &SIZES[..1] } else { &SIZES[..] };
-    let rounds = context.rounds(40, 4);
-    let seed = context.asked_seed.unwrap_or(if context.short { SHORT_SEED } else { context.seed });
-    let mut random = Random::seeded(seed);
-    let mut seen = Seen::default();
-    report.note(format!("seed {seed}; {rounds} rounds with each of {sizes:?} nodes"));
-    let operations = context.operations(MULTI_KEY_OPERATIONS.0, MULTI_KEY_OPERATIONS.1);
-    let counted = sizes.iter().filter(|nodes| **nodes <= COUNTED_NODES_MAX).count() as u64;
-    let mut figures = Figures::default();
-    for &nodes in sizes {
+    let (mut report, mut seen, mut figures) = (Report::default(), Seen::default(), Figures::default());
+    let (rounds, operations) =
+        (context.rounds(120, 4), context.operations(MULTI_KEY_OPERATIONS.0, MULTI_KEY_OPERATIONS.1));
+    let is_fixed = context.short && context.asked_seed.is_none();
+    let (first_seed, fixed) = if is_fixed { (SHORT_SEED, SHORT_OPTIONS) } else { (context.seed, "") };
+    for number in 0..rounds.div_ceil(ROUNDS_PER_CLUSTER) {
+        let seed = first_seed + number;
+        let options = Options::of_seed(seed).with(fixed)?.with(&context.options)?;
+        let run = Run {
+            context,
+            seed,
+            options: &options,
+            nodes: SIZES[seed as usize % SIZES.len()],
+            rounds: ROUNDS_PER_CLUSTER.min(rounds - number * ROUNDS_PER_CLUSTER),
+            registers: Registers::tagged("nemesis", WRITERS * REGISTERS_PER_WRITER, Vec::new(), BATCH),
+            contenders: Contenders::new("contested"),
+            multi_key: MultiKey::new(seed),
+            documents: DocumentClients::new(seed, &options),
+            operations_per_round: operations.div_ceil(rounds),
+        };
+        let title = format!("seed {seed}");
+        println!("   {title}, {} nodes: {}", run.nodes, options.labels().join(","));
         // One more host, for the node that comes and goes.
-        let network = Network::new(nodes + 1)?;
-        let registers =
-            Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * REGISTERS_PER_WRITER, Vec::new(), BATCH);
-        let contenders = Contenders::new(&format!("contested:{nodes}"));
-        let multi_key = MultiKey::new(seed ^ nodes as u64);
-        let is_counted = nodes <= COUNTED_NODES_MAX;
-        let operations_per_round =
-            if is_counted { operations.div_ceil((rounds * counted).max(1)) } else { 1 };
-        let load = Load { registers, contenders, multi_key, operations_per_round };
-        let played =
-            network.at_clients(|| play(context, &network, nodes, rounds, &load, &mut random, &mut seen));
-        judge(&mut report, nodes, &load.registers, played);
-        judge_order(&mut report, nodes, &load.contenders);
-        let judged = load.multi_key.judge(&mut report, nodes, &context.artefacts())?;
-        if is_counted {
-            figures.add(&judged);
+        let network = Network::new(run.nodes + 1)?;
+        let name = format!("every round ends whole, {title}");
+        match network.at_clients(|| run.play(&network, &mut seen)) {
+            Ok(slowest) => report.at_most(&name, slowest.as_secs_f64(), HEAL_TIMEOUT.as_secs_f64(), "s"),
+            Err(error) => report.require(&name, false, error),
         }
+        run.documents.judge(&mut report, &title);
+        if !options::may_lose(&options) {
+            judge_registers(&mut report, &title, &run.registers);
+            judge_order(&mut report, &title, &run.contenders);
+            run.multi_key.judge(&mut report, &title, &context.artefacts())?;
+        }
+        figures.add(&run.multi_key.figures());
     }
-    report.at_least(
-        &format!("multi-key operations, up to {COUNTED_NODES_MAX} nodes"),
-        figures.multi_key as f64,
-        operations as f64,
-        "",
-    );
+    report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
     if operations >= COVERAGE_OPERATIONS_MIN {
         let missing = figures.never_succeeded();
         missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
@@ -108,12 +119,18 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     }
     report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
-    outage::run(context, &mut report, &mut random)?;
+    outage::run(context, &mut report, &mut Random::seeded(first_seed))?;
     Ok(report)
 }
 
-/// What clients do on one cluster.
-struct Load {
+/// One cluster, and what clients do on it.
+struct Run<'a> {
+    context: &'a Context,
+    seed: u64,
+    options: &'a Options,
+    nodes: usize,
+    rounds: u64,
+    documents: DocumentClients<'a>,
     registers: Registers,
     contenders: Contenders,
     multi_key: MultiKey,
@@ -130,99 +147,148 @@ struct Seen {
     replica_reads: u64,
 }
 
-fn judge(report: &mut Report, nodes: usize, registers: &Registers, played: Result<Duration>) {
-    report.note(format!("{nodes} nodes: {}", registers.counts()));
+fn judge_registers(report: &mut Report, title: &str, registers: &Registers) {
+    report.note(format!("{title}: {}", registers.counts()));
     registers.samples().into_iter().for_each(|sample| report.note(sample));
-    report.exactly(&format!("acknowledged writes lost, {nodes} nodes"), registers.lost.load(Relaxed), 0);
-    report.exactly(&format!("stale reads, {nodes} nodes"), registers.stale.load(Relaxed), 0);
-    report.exactly(
-        &format!("refused or unsent writes seen, {nodes} nodes"),
-        registers.phantoms.load(Relaxed),
-        0,
-    );
-    match played {
-        Ok(slowest) => {
-            let limit = HEAL_TIMEOUT.as_secs_f64();
-            report.at_most(
-                &format!("whole again, {nodes} nodes, slowest"),
-                slowest.as_secs_f64(),
-                limit,
-                "s",
-            );
-        }
-        Err(error) => report.require(&format!("every round ends whole, {nodes} nodes"), false, error),
-    }
+    report.exactly(&format!("acknowledged writes lost, {title}"), registers.lost.load(Relaxed), 0);
+    report.exactly(&format!("stale reads, {title}"), registers.stale.load(Relaxed), 0);
+    report.exactly(&format!("refused or unsent writes seen, {title}"), registers.phantoms.load(Relaxed), 0);
 }
 
-fn judge_order(report: &mut Report, nodes: usize, contenders: &Contenders) {
+fn judge_order(report: &mut Report, title: &str, contenders: &Contenders) {
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed);
     report.note(format!(
-        "{nodes} nodes: {} histories of contested keys with {} operations",
+        "{title}: {} histories of contested keys with {} operations",
         count(&contenders.histories),
         count(&contenders.operations),
     ));
     contenders.samples().into_iter().for_each(|sample| report.note(sample));
-    report.exactly(&format!("histories without an order, {nodes} nodes"), count(&contenders.violations), 0);
-    report.exactly(&format!("histories not decided, {nodes} nodes"), count(&contenders.undecided), 0);
+    report.exactly(&format!("histories without an order, {title}"), count(&contenders.violations), 0);
+    report.exactly(&format!("histories not decided, {title}"), count(&contenders.undecided), 0);
 }
 
-/// All rounds on one cluster, under load; the longest time until it healed.
-fn play(
-    context: &Context,
-    network: &Network,
-    nodes: usize,
-    rounds: u64,
-    Load { registers, contenders, multi_key, operations_per_round }: &Load,
-    random: &mut Random,
-    seen: &mut Seen,
-) -> Result<Duration> {
-    let mut options =
-        Options::nodes(nodes).flag("--allow-insecure-bind", "yes").flag("--enable-debug-command", "yes");
-    options.hosts = network.nodes();
-    options.machines = true;
-    let mut cluster = Cluster::formed(&context.binary, &context.with_compression(options))?;
-    let addresses = cluster.addresses();
-    MultiKey::prepare(&addresses[0])?;
-    let stop = AtomicBool::new(false);
-    let played: Result<Duration> = thread::scope(|scope| {
-        for writer in 0..WRITERS {
-            let own = writer * REGISTERS_PER_WRITER..(writer + 1) * REGISTERS_PER_WRITER;
-            let (random, stop, nodes) = (Random::seeded(random.next_u64()), &stop, &addresses);
-            scope.spawn(move || registers.write_until(own, nodes, stop, PACE, random));
+impl Run<'_> {
+    /// Starts the nodes, of the previous release if the options say so.
+    fn form(&self, network: &Network) -> Result<Cluster> {
+        let hosts = cluster::Options::on_hosts(network.nodes()).flag("--enable-debug-command", "yes");
+        let flags = options::configure(
+            cluster::Options { nodes: 0, machines: true, ..hosts },
+            self.options,
+            self.seed,
+        );
+        let mut cluster = Cluster::start(&self.context.binary, &flags)?;
+        let released = self.context.root.join(super::upgrade::RELEASED);
+        for _ in 0..self.nodes {
+            cluster.add_node_of(if self.is_upgrade() { &released } else { &self.context.binary })?;
         }
-        for node in &addresses {
-            let (random, stop) = (Random::seeded(random.next_u64()), &stop);
-            scope.spawn(move || registers.read_until(node, stop, PACE, random));
-        }
-        for session in 0..CONTENDERS {
-            let (random, stop, node) =
-                (Random::seeded(random.next_u64()), &stop, &addresses[session % addresses.len()]);
-            scope.spawn(move || contenders.contend_until(session, node, stop, PACE, random));
-        }
-        for number in 0..multi_key::CLIENTS {
-            let (random, stop, nodes) = (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);
-            scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
-        }
-        let start = random.below(FAULTS.len() as u64) as usize;
-        let mut stage = Stage { cluster: &mut cluster, network, nodes, seen };
-        let played = (0..rounds).try_fold(Duration::ZERO, |slowest, round| {
-            let fault = FAULTS[(start + round as usize * STRIDE) % FAULTS.len()];
-            let healed =
-                stage.play_round(fault, random).map_err(|error| format!("round {round}: {error}"))?;
-            registers.verify_closed(&addresses);
-            // First the audit: the limit for locks counts from the moment when the cluster has healed.
-            multi_key.audit(&addresses)?;
-            multi_key.await_operations((round + 1) * operations_per_round)?;
-            Ok(slowest.max(healed))
+        cluster.wait_settled(self.nodes, FORM_TIMEOUT)?;
+        MultiKey::prepare(&cluster.nodes[0].address)?;
+        self.documents.prepare(&cluster.nodes[0].address)?;
+        Ok(cluster)
+    }
+
+    fn is_upgrade(&self) -> bool {
+        self.options.value("level") == "previous"
+    }
+
+    /// How many nodes run the server under test after so many rounds. Only they are asked for their locks, since 0.2.0
+    /// also counts the records of partitions that it has given up.
+    fn new_nodes(&self, rounds: usize) -> usize {
+        if self.is_upgrade() { rounds.min(self.nodes) } else { self.nodes }
+    }
+
+    /// All rounds, under load; the longest time until the cluster healed.
+    fn play(&self, network: &Network, seen: &mut Seen) -> Result<Duration> {
+        let Run { registers, contenders, multi_key, documents, options, .. } = self;
+        let (mut cluster, binary) = (self.form(network)?, &self.context.binary);
+        let (nodes, stop, mut random) =
+            (&cluster.addresses(), &AtomicBool::new(false), Random::seeded(self.seed));
+        documents.fill(&nodes[0])?;
+        let standby = options
+            .has("standby")
+            .then(|| followers::start_standby(binary, options, &nodes[0]))
+            .transpose()?;
+        let played: Result<Duration> = thread::scope(|scope| {
+            let mut fork = || Random::seeded(random.next_u64());
+            for writer in 0..WRITERS {
+                let (own, random) =
+                    (writer * REGISTERS_PER_WRITER..(writer + 1) * REGISTERS_PER_WRITER, fork());
+                scope.spawn(move || registers.write_until(own, nodes, stop, PACE, random));
+            }
+            for node in nodes {
+                let random = fork();
+                scope.spawn(move || registers.read_until(node, stop, PACE, random));
+            }
+            for session in 0..CONTENDERS {
+                let (node, random) = (&nodes[session % nodes.len()], fork());
+                scope.spawn(move || contenders.contend_until(session, node, stop, PACE, random));
+            }
+            for number in 0..multi_key::CLIENTS {
+                let random = fork();
+                scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
+            }
+            let forked = fork();
+            scope.spawn(move || documents.work_until(nodes, stop, forked));
+            let start = random.below(FAULTS.len() as u64) as usize;
+            let mut stage = Stage {
+                cluster: &mut cluster,
+                network,
+                nodes: self.nodes,
+                seen,
+                healing_since: &documents.healing_since,
+            };
+            let played = (0..self.rounds as usize).try_fold(Duration::ZERO, |slowest, round| {
+                let fault = FAULTS[(start + round * STRIDE) % FAULTS.len()];
+                let healed = self.play_round(&mut stage, round, fault, &mut random);
+                Ok(slowest.max(healed.map_err(|error| format!("round {round}: {error}"))?))
+            });
+            stop.store(true, Relaxed);
+            played
         });
-        stop.store(true, Relaxed);
-        played
-    });
-    registers.verify_all(&addresses);
-    contenders.decide_all(&addresses[0]);
-    let slowest = played?;
-    multi_key.audit(&addresses)?;
-    Ok(slowest)
+        // After a failed round, keys may be unreadable without being lost.
+        let slowest = played?;
+        registers.verify_all(nodes);
+        contenders.decide_all(&nodes[0]);
+        multi_key.audit(&nodes[..self.new_nodes(self.rounds as usize)])?;
+        documents.audit(nodes)?;
+        if options.has("backups") {
+            followers::back_up(binary, &nodes[0], documents, false)?;
+        }
+        if let Some(standby) = standby {
+            await_equal(nodes[0].resp, standby.nodes[0].address.resp)?;
+        }
+        Ok(slowest)
+    }
+
+    /// Upgrades one more node, fills the cluster, injects the faults during a backup, and checks the outcome.
+    fn play_round(
+        &self,
+        stage: &mut Stage<'_>,
+        round: usize,
+        fault: Fault,
+        random: &mut Random,
+    ) -> Result<Duration> {
+        let (nodes, binary) = (&stage.cluster.addresses()[..self.nodes], &self.context.binary);
+        if self.is_upgrade() && round < self.nodes {
+            let node = &mut stage.cluster.nodes[round];
+            node.terminate()?;
+            node.set_binary(binary)?;
+            node.start()?;
+            stage.heal(false)?;
+        }
+        self.documents.fill(&nodes[0])?;
+        let healed = thread::scope(|scope| {
+            let back_up = || followers::back_up(binary, &nodes[round % nodes.len()], &self.documents, true);
+            let backup = self.options.has("backups").then(|| scope.spawn(back_up));
+            let healed = stage.inject(fault, random)?;
+            backup.map_or(Ok(()), |it| it.join().expect("it does not panic")).map(|()| healed)
+        })?;
+        self.registers.verify_closed(nodes);
+        // First the audit: the limit for locks counts from the moment when the cluster has healed.
+        self.multi_key.audit(&nodes[..self.new_nodes(round + 1)])?;
+        self.multi_key.await_operations((round as u64 + 1) * self.operations_per_round)?;
+        Ok(healed)
+    }
 }
 
 struct Stage<'a> {
@@ -231,11 +297,12 @@ struct Stage<'a> {
     /// The number of permanent nodes.
     nodes: usize,
     seen: &'a mut Seen,
+    healing_since: &'a Mutex<Option<Instant>>,
 }
 
 impl Stage<'_> {
     /// One fault, or two, and perhaps a guest; how long it took from their end until the cluster healed.
-    fn play_round(&mut self, fault: Fault, random: &mut Random) -> Result<Duration> {
+    fn inject(&mut self, fault: Fault, random: &mut Random) -> Result<Duration> {
         sleep(CALM);
         let first = Trouble::new(fault, self.nodes, random);
         let second = (random.below(ALONE_ONE_IN) > 0).then(|| first.companion(self.nodes, random));
@@ -258,17 +325,25 @@ impl Stage<'_> {
             trouble.end(self.cluster, self.network)?;
         }
         self.network.lose(&[])?;
-        let mut healed = self.cluster.wait_settled(self.nodes + usize::from(has_guest), HEAL_TIMEOUT)?;
-        if has_guest {
-            self.see_off()?;
-            healed = healed.max(self.cluster.wait_settled(self.nodes, HEAL_TIMEOUT)?);
-        }
+        let healed = self.heal(has_guest)?;
         let mut replica_reads = 0;
         for node in self.cluster.addresses().iter().take(self.nodes) {
             replica_reads +=
                 RespClient::connect(node.resp, HEAL_TIMEOUT)?.figure("hypercache", "replica_reads")?;
         }
         self.seen.replica_reads = self.seen.replica_reads.max(replica_reads);
+        Ok(healed)
+    }
+
+    /// Waits until the permanent nodes have all copies.
+    fn heal(&mut self, has_guest: bool) -> Result<Duration> {
+        *lock(self.healing_since) = Some(Instant::now());
+        let mut healed = self.cluster.wait_settled(self.nodes + usize::from(has_guest), HEAL_TIMEOUT)?;
+        if has_guest {
+            self.see_off()?;
+            healed = healed.max(self.cluster.wait_settled(self.nodes, HEAL_TIMEOUT)?);
+        }
+        *lock(self.healing_since) = None;
         Ok(healed)
     }
 

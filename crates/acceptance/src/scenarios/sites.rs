@@ -2,7 +2,7 @@
 
 pub(super) mod backups;
 mod bank;
-mod contents;
+pub(super) mod contents;
 pub(super) mod follower_cost;
 pub(super) mod followers;
 pub(super) mod power_loss;
@@ -53,7 +53,7 @@ fn text(reply: &Reply) -> String {
 }
 
 /// Runs commands that semicolons separate, and returns the last reply. Any error ends it.
-fn run(address: SocketAddr, lines: &str) -> Result<String> {
+pub(super) fn run(address: SocketAddr, lines: &str) -> Result<String> {
     let mut client = connect(address)?;
     lines.split(';').try_fold(String::new(), |_, line| {
         match client.command(&line.split_whitespace().collect::<Vec<_>>())? {
@@ -76,7 +76,7 @@ fn require(report: &mut Report, name: &str, outcome: Result<()>) {
     report.require(name, outcome.is_ok(), outcome.map_or_else(|it| it.to_string(), |()| "yes".to_owned()));
 }
 
-fn follow(follower: SocketAddr, source: SocketAddr) -> Result<()> {
+pub(super) fn follow(follower: SocketAddr, source: SocketAddr) -> Result<()> {
     run(follower, &format!("REPLICAOF {} {}", source.ip(), source.port()))?;
     expect(follower, "INFO replication", "master_link_status:up")
 }

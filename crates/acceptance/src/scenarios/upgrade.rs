@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use stdx::Random;
 
 /// The previous release, from the repository's root.
-const RELEASED: &str = ".tools/released/hypercache";
+pub(super) const RELEASED: &str = ".tools/released/hypercache";
 const NODES: usize = 3;
 const WRITERS: usize = 4;
 const REGISTERS_PER_WRITER: usize = 64;

@@ -40,22 +40,14 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// Witnesses that are kept of each kind of violation.
 const WITNESSES_MAX: usize = 100;
 
-/// What audits have found.
-#[derive(Default)]
-struct Findings {
-    /// How many of each kind, and the first witnesses.
-    violations: BTreeMap<Anomaly, (u64, Vec<String>)>,
-    /// Each node that still held a lock at an audit, with what it said.
-    locks_held: Vec<String>,
-}
-
 /// The workloads on one cluster.
 pub(super) struct MultiKey {
     start: Instant,
     workloads: Mutex<Workloads>,
     /// A client holds it shared during an operation, and an audit exclusively.
     running: RwLock<()>,
-    findings: Mutex<Findings>,
+    /// How many of each kind, and the first witnesses.
+    findings: Mutex<BTreeMap<Anomaly, (u64, Vec<String>)>>,
 }
 
 impl MultiKey {
@@ -130,8 +122,7 @@ impl MultiKey {
         let stopped = self.running.write().expect("no client panics");
         let deadline = Instant::now() + LOCKS_END_WITHIN;
         for node in nodes {
-            let held = await_no_locks(node, deadline).map_err(|error| format!("{}: {error}", node.name))?;
-            lock(&self.findings).locks_held.extend(held);
+            await_no_locks(node, deadline).map_err(|error| format!("{}: {error}", node.name))?;
         }
         self.read_all_groups(&nodes[0])?;
         drop(stopped);
@@ -141,18 +132,18 @@ impl MultiKey {
     }
 
     /// Checks what no audit has, reports all findings, and writes their witnesses to `directory`.
-    pub(super) fn judge(&self, report: &mut Report, nodes: usize, directory: &Path) -> Result<Figures> {
+    pub(super) fn judge(&self, report: &mut Report, title: &str, directory: &Path) -> Result<()> {
         let rest = lock(&self.workloads).take_all(self.now());
         self.check(&rest);
-        let (figures, findings) = (lock(&self.workloads).figures().clone(), lock(&self.findings));
+        let (figures, findings) = (self.figures(), lock(&self.findings));
         let Figures { acknowledged, multi_key, refused, in_doubt, .. } = figures;
         report.note(format!(
-            "{nodes} nodes, multi-key workloads: acknowledged {acknowledged}, of them on several keys {multi_key}; \
+            "{title}, multi-key workloads: acknowledged {acknowledged}, of them on several keys {multi_key}; \
              refused {refused}, in doubt {in_doubt}"
         ));
         let (mut cycles, mut halves, mut others, mut all_witnesses) = (0, 0, 0, String::new());
         let mut invalidated = 0;
-        for (anomaly, (count, witnesses)) in &findings.violations {
+        for (anomaly, (count, witnesses)) in &*findings {
             report.note(format!("{count} times {}", witnesses[0]));
             all_witnesses.extend(witnesses.iter().map(|witness| format!("{witness}\n\n")));
             match anomaly {
@@ -163,22 +154,23 @@ impl MultiKey {
             }
         }
         if !all_witnesses.is_empty() {
-            let path = directory.join(format!("nemesis-{nodes}-nodes.txt"));
+            let path = directory.join(format!("nemesis-{}.txt", title.replace(' ', "-")));
             std::fs::create_dir_all(directory)?;
             std::fs::write(&path, all_witnesses)?;
             report.note(format!("more witnesses are in {}", path.display()));
         }
-        findings.locks_held.iter().for_each(|held| report.note(held));
-        report.exactly(&format!("dependency cycles, {nodes} nodes"), cycles, 0);
-        report.exactly(&format!("transactions half applied, {nodes} nodes"), halves, 0);
-        report.exactly(&format!("other multi-key violations, {nodes} nodes"), others, 0);
-        report.exactly(&format!("reads older than an answered invalidation, {nodes} nodes"), invalidated, 0);
+        report.exactly(&format!("dependency cycles, {title}"), cycles, 0);
+        report.exactly(&format!("transactions half applied, {title}"), halves, 0);
+        report.exactly(&format!("other multi-key violations, {title}"), others, 0);
+        report.exactly(&format!("reads older than an answered invalidation, {title}"), invalidated, 0);
         for (name, count) in figures.cache.named() {
-            report.at_least(&format!("cache-aside {name}, {nodes} nodes"), count as f64, 1.0, "");
+            report.at_least(&format!("cache-aside {name}, {title}"), count as f64, 1.0, "");
         }
-        let held = findings.locks_held.len() as u64;
-        report.exactly(&format!("locks held 5 s after healing, {nodes} nodes"), held, 0);
-        Ok(figures)
+        Ok(())
+    }
+
+    pub(super) fn figures(&self) -> Figures {
+        lock(&self.workloads).figures().clone()
     }
 
     fn read_all_groups(&self, node: &NodeAddress) -> Result<()> {
@@ -224,7 +216,7 @@ impl MultiKey {
         let violations: Vec<Violation> = groups.iter().flat_map(KeyGroup::check).chain(unexpected).collect();
         let mut findings = lock(&self.findings);
         for violation in violations {
-            let (count, witnesses) = findings.violations.entry(violation.anomaly).or_default();
+            let (count, witnesses) = findings.entry(violation.anomaly).or_default();
             *count += 1;
             if witnesses.len() < WITNESSES_MAX {
                 witnesses.push(violation.to_string());
@@ -237,8 +229,8 @@ impl MultiKey {
     }
 }
 
-/// What a node still holds at `deadline`; `None` as soon as it holds nothing.
-fn await_no_locks(node: &NodeAddress, deadline: Instant) -> Result<Option<String>> {
+/// Fails with what a node still holds at `deadline`.
+fn await_no_locks(node: &NodeAddress, deadline: Instant) -> Result<()> {
     let mut connection = RespClient::connect(node.resp, TIMEOUT)?;
     loop {
         let held = match connection.command(&["INFO", "transactions"])? {
@@ -246,10 +238,10 @@ fn await_no_locks(node: &NodeAddress, deadline: Instant) -> Result<Option<String
             other => return Err(format!("INFO was answered {other:?}").into()),
         };
         if held.is_empty() {
-            return Ok(None);
+            return Ok(());
         }
         if Instant::now() >= deadline {
-            return Ok(Some(format!("{} has {}", node.name, held.join(", "))));
+            return Err(format!("it still has {}", held.join(", ")).into());
         }
         sleep(RETRY_PAUSE);
     }

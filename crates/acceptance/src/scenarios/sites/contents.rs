@@ -4,8 +4,14 @@ use super::{TIMEOUT, connect, text};
 use harness::Result;
 use harness::container::eventually;
 use harness::resp_client::{Reply, RespClient};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Connections that compare at once, since each key takes several round trips.
+const READERS: usize = 32;
+/// A key may expire between its two reads.
+const EXPIRY_SKEW_MAX: Duration = Duration::from_secs(1);
 
 fn elements(reply: Reply) -> Vec<Reply> {
     if let Reply::Array(all) = reply { all } else { vec![reply] }
@@ -64,25 +70,50 @@ fn value_of(client: &mut RespClient, key: &[u8]) -> Result<Vec<String>> {
     Ok(parts)
 }
 
-fn contents(address: SocketAddr) -> Result<BTreeMap<(u8, String), Vec<String>>> {
-    let (mut client, mut all) = (connect(address)?, BTreeMap::new());
+/// The keys of all databases.
+pub(crate) fn keys(address: SocketAddr) -> Result<BTreeSet<(u8, Vec<u8>)>> {
+    let (mut client, mut all) = (connect(address)?, BTreeSet::new());
     for db in 0..16 {
         client.command(&["SELECT", &db.to_string()])?;
-        for key in elements(client.command(&["KEYS", "*"])?) {
-            all.insert((db, text(&key)), value_of(&mut client, bytes(&key))?);
+        match client.command(&["KEYS", "*"])? {
+            Reply::Array(keys) => all.extend(keys.iter().map(|key| (db, bytes(key).to_vec()))),
+            other => return Err(format!("KEYS was answered {}", text(&other)).into()),
         }
     }
     Ok(all)
 }
 
 /// Waits until both hold the same, and returns the number of keys.
-pub(super) fn await_equal(source: SocketAddr, follower: SocketAddr) -> Result<usize> {
+pub(crate) fn await_equal(source: SocketAddr, follower: SocketAddr) -> Result<usize> {
     eventually(TIMEOUT, || {
-        let (ours, theirs) = (contents(source)?, contents(follower)?);
-        let Some(key) = ours.keys().chain(theirs.keys()).find(|key| ours.get(key) != theirs.get(key)) else {
-            return Ok(ours.len());
-        };
-        let [ours, theirs] = [&ours, &theirs].map(|it| format!("{:?}", it.get(key)));
-        Err(format!("{key:?} is {ours:.900} at the source, and {theirs:.900} at the follower").into())
+        let all = Vec::from_iter(&keys(source)? | &keys(follower)?);
+        std::thread::scope(|scope| {
+            let shares = all.chunks(all.len() / READERS + 1);
+            let readers: Vec<_> =
+                shares.map(|keys| scope.spawn(move || compare(source, follower, keys))).collect();
+            readers.into_iter().try_for_each(|it| it.join().expect("no reader panics"))
+        })?;
+        Ok(all.len())
     })
+}
+
+fn compare(source: SocketAddr, follower: SocketAddr, keys: &[(u8, Vec<u8>)]) -> Result<()> {
+    let mut clients = [connect(source)?, connect(follower)?];
+    for (db, key) in keys {
+        let read = |client: &mut RespClient| {
+            client.command(&["SELECT", &db.to_string()])?;
+            value_of(client, key).map(|it| format!("{it:?}"))
+        };
+        eventually(EXPIRY_SKEW_MAX, || {
+            let (ours, theirs, key) = (read(&mut clients[0])?, read(&mut clients[1])?, key.escape_ascii());
+            if ours == theirs {
+                return Ok(());
+            }
+            Err(format!(
+                "{key} of database {db} is {ours:.900} at the source, and {theirs:.900} at the follower"
+            )
+            .into())
+        })?;
+    }
+    Ok(())
 }
