@@ -2,7 +2,7 @@
 //! a system call even without optimisation.
 
 /// Where the frame that begins at `at` ends; `None` until all of it is there.
-pub(crate) fn frame_end(bytes: &[u8], mut at: usize) -> Option<usize> {
+pub fn frame_end(bytes: &[u8], mut at: usize) -> Option<usize> {
     let mut owed = 1;
     while owed > 0 && at < bytes.len() {
         let (start, mut number) = (at, 0);

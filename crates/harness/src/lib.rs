@@ -14,7 +14,7 @@ pub mod context;
 pub mod delay;
 pub mod filler;
 pub mod floor;
-mod framing;
+pub mod framing;
 pub mod generator;
 pub mod histogram;
 pub mod http_client;

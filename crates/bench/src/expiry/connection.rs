@@ -1,6 +1,7 @@
 //! A non-blocking connection that buffers unsent output and counts replies instead of collecting them.
 
 use harness::Result;
+use harness::framing::frame_end;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use std::io::{ErrorKind, Read, Write};
@@ -12,7 +13,8 @@ pub(super) struct Connection {
     /// Requests; the socket has taken those before `written`.
     out: Vec<u8>,
     written: usize,
-    replies: Replies,
+    /// The beginning of a reply whose end has not come yet.
+    received: Vec<u8>,
 }
 
 impl Connection {
@@ -23,7 +25,7 @@ impl Connection {
         plain.set_nonblocking(true)?;
         let mut stream = TcpStream::from_std(plain);
         registry.register(&mut stream, Token(token), Interest::READABLE | Interest::WRITABLE)?;
-        Ok(Connection { stream, out: Vec::new(), written: 0, replies: Replies::default() })
+        Ok(Connection { stream, out: Vec::new(), written: 0, received: Vec::new() })
     }
 
     /// Where requests are added: [`Connection::flush`] sends them.
@@ -46,73 +48,30 @@ impl Connection {
         Ok(())
     }
 
+    /// Replies that end within these bytes. An error reply fails.
+    fn count_replies(&mut self, bytes: &[u8]) -> Result<u64> {
+        self.received.extend_from_slice(bytes);
+        let (mut at, mut ended) = (0, 0);
+        while let Some(end) = frame_end(&self.received, at) {
+            if self.received[at] == b'-' {
+                return Err(format!("answered {}", self.received[at..end].escape_ascii()).into());
+            }
+            (at, ended) = (end, ended + 1);
+        }
+        self.received.drain(..at);
+        Ok(ended)
+    }
+
     /// Reads all available input; returns the number of completed replies.
     pub(super) fn receive(&mut self, buffer: &mut [u8]) -> Result<u64> {
         let mut ended = 0;
         loop {
             match self.stream.read(buffer) {
                 Ok(0) => return Err("the server closed a connection under load".into()),
-                Ok(count) => ended += self.replies.count(&buffer[..count])?,
+                Ok(count) => ended += self.count_replies(&buffer[..count])?,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(ended),
                 Err(error) => return Err(error.into()),
             }
         }
-    }
-}
-
-/// Finds the ends of replies. Arrays are not supported.
-#[derive(Default)]
-struct Replies {
-    /// The beginning of a line whose end has not come yet.
-    line: Vec<u8>,
-    /// Bytes of a value, and of the line's end behind it, that are still to come.
-    rest: usize,
-}
-
-impl Replies {
-    /// Replies that end within these bytes.
-    fn count(&mut self, mut bytes: &[u8]) -> Result<u64> {
-        let mut ended = 0;
-        while !bytes.is_empty() {
-            if self.rest > 0 {
-                let (taken, after) = bytes.split_at(self.rest.min(bytes.len()));
-                self.rest -= taken.len();
-                bytes = after;
-                ended += u64::from(self.rest == 0);
-                continue;
-            }
-            let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
-                self.line.extend_from_slice(bytes);
-                break;
-            };
-            self.line.extend_from_slice(&bytes[..end]);
-            bytes = &bytes[end + 1..];
-            match self.line.first() {
-                Some(b'$') if self.line.get(1) != Some(&b'-') => {
-                    self.rest = std::str::from_utf8(&self.line[1..])?.trim_end().parse::<usize>()? + 2;
-                }
-                Some(b'+' | b':' | b'$' | b'_') => ended += 1,
-                _ => return Err(format!("answered {:?}", String::from_utf8_lossy(&self.line)).into()),
-            }
-            self.line.clear();
-        }
-        Ok(ended)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replies_are_counted_wherever_reads_cut_them() {
-        let bytes = b"$3\r\nfoo\r\n+OK\r\n:12\r\n$-1\r\n$0\r\n\r\n$2\r\n\n\n\r\n";
-        for cut in 0..bytes.len() {
-            let mut replies = Replies::default();
-            let (first, second) = bytes.split_at(cut);
-            let count = replies.count(first).expect("replies") + replies.count(second).expect("replies");
-            assert_eq!((count, replies.rest, replies.line.len()), (6, 0, 0), "{cut}");
-        }
-        assert!(Replies::default().count(b"-OOM no\r\n").is_err());
     }
 }

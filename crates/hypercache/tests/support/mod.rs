@@ -1,18 +1,14 @@
 //! Helpers for tests with real processes: the binary, free ports, waits, and a client with text replies.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use harness::resp_client::{Reply, RespClient};
+use std::net::Ipv4Addr;
 use std::process::{Child, Command, ExitStatus};
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use stdx::{Clock, Mono, Random};
+use stdx::{Clock, Mono};
 
 /// Longest a test waits for anything.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
-/// Ports to choose from.
-const PORTS: u64 = 18_000;
 
 /// A wait that has an end.
 pub(crate) struct Wait(Clock, Mono);
@@ -56,33 +52,18 @@ pub(crate) fn wait(child: &mut Child) -> ExitStatus {
     }
 }
 
-/// Ports below those that the kernel gives to outgoing connections, so that a restarted node finds its own
-/// again. Each is given out once: it is free as long as its node is not there.
+/// For RESP, HTTP and gossip.
 pub(crate) fn free_ports() -> [u16; 3] {
-    static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(Random::system().below(PORTS)));
-    let mut held = Vec::new();
-    while held.len() < 3 {
-        let port = 12_000 + (NEXT.fetch_add(1, Ordering::Relaxed) % PORTS) as u16;
-        let address = (Ipv4Addr::LOCALHOST, port);
-        if let (Ok(tcp), Ok(udp)) = (TcpListener::bind(address), UdpSocket::bind(address)) {
-            held.push((port, tcp, udp));
-        }
-    }
-    [held[0].0, held[1].0, held[2].0]
+    harness::ports::free_ports(3).expect("free ports").try_into().expect("three were asked for")
 }
 
 /// A connection.
-pub(crate) struct Client(BufReader<TcpStream>);
+pub(crate) struct Client(RespClient);
 
 impl Client {
     /// A connection to this port, if it is open.
     pub(crate) fn connect(port: u16) -> Option<Client> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
-        stream
-            .set_read_timeout(Some(WAIT_MAX))
-            .and_then(|()| stream.set_nodelay(true))
-            .expect("a plain socket");
-        Some(Client(BufReader::new(stream)))
+        RespClient::connect((Ipv4Addr::LOCALHOST, port).into(), WAIT_MAX).ok().map(Client)
     }
 
     /// Sends a command and gives the reply as text: errors begin with `-`, `-closed` on a closed connection,
@@ -107,32 +88,22 @@ impl Client {
 
     /// Sends encoded commands.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
-        self.0.get_mut().write_all(bytes)
+        self.0.send(bytes)
     }
 
     /// The next reply, in the form of [`Client::ask`].
     pub(crate) fn reply(&mut self) -> String {
-        let mut line = String::new();
-        if self.0.read_line(&mut line).is_err() || line.is_empty() {
-            return "-closed".to_owned();
-        }
-        let line = line.trim_end();
-        let (kind, rest) = line.split_at(1);
-        match kind {
-            "+" | ":" => rest.to_owned(),
-            "$" | "*" if rest == "-1" => "(nil)".to_owned(),
-            "$" => {
-                let length: usize = rest.parse().expect("a length");
-                let mut bytes = vec![0; length + 2];
-                self.0.read_exact(&mut bytes).expect("a whole reply");
-                bytes.truncate(length);
-                String::from_utf8_lossy(&bytes).into_owned()
-            }
-            "*" => {
-                let length: usize = rest.parse().expect("a length");
-                (0..length).map(|_| self.reply()).collect::<Vec<_>>().join(" ")
-            }
-            _ => line.to_owned(),
-        }
+        self.0.receive().map_or_else(|_| "-closed".to_owned(), text)
+    }
+}
+
+fn text(reply: Reply) -> String {
+    match reply {
+        Reply::Simple(text) => text,
+        Reply::Error(text) => format!("-{text}"),
+        Reply::Integer(number) => number.to_string(),
+        Reply::Bulk(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Reply::Nil => "(nil)".to_owned(),
+        Reply::Array(all) => all.into_iter().map(text).collect::<Vec<_>>().join(" "),
     }
 }
