@@ -71,10 +71,13 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     call(&mut client, "STORE SET default MAXMEMORY 60kb")?;
     for _ in 0..model.rounds {
         model.change(&mut client)?;
-        // The scan needs a moment without evictions.
-        call(&mut client, "STORE SET default MAXMEMORY 0")?;
-        model.compare(&mut client)?;
-        call(&mut client, "STORE SET default MAXMEMORY 60kb")?;
+        // An eviction between a search and the scan excuses a difference. Each repetition has fewer keys, so they end.
+        let mut keys = client.count(&["DBSIZE"])?;
+        while let Err(difference) = model.compare(&mut client) {
+            if std::mem::replace(&mut keys, client.count(&["DBSIZE"])?) <= keys {
+                return Err(difference);
+            }
+        }
     }
     model.report.at_least(
         "evictions at one node, with equal results",
