@@ -477,14 +477,3 @@ fn shown(name: &str, value: &Value) -> String {
         value => value.to_string(),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_policies_are_those_of_the_store() {
-        let names: Vec<&str> = Policy::all().map(Policy::name).collect();
-        assert_eq!(names, table::POLICIES);
-    }
-}

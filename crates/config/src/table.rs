@@ -10,6 +10,7 @@
 mod secrets;
 
 use super::value::{Kind, Refusal, Value};
+use store::eviction::Policy;
 
 /// Redis lowers a greater `hz` to this.
 const HZ_MAX: i64 = 500;
@@ -235,24 +236,6 @@ const MB: u64 = 1 << 20;
 const GB: u64 = 1 << 30;
 
 use Section::{Clients, Cluster, Diagnostics, Memory, Network, Node, Persistence, Timing};
-
-/// Names of `store::eviction::Policy`, which a test compares.
-pub(super) const POLICIES: &[&str] = &[
-    "noeviction",
-    "allkeys-lru",
-    "allkeys-lfu",
-    "allkeys-random",
-    "volatile-lru",
-    "volatile-lfu",
-    "volatile-random",
-    "volatile-ttl",
-    "allkeys-s3fifo",
-    "allkeys-gdsf",
-    "allkeys-adaptive",
-    "volatile-s3fifo",
-    "volatile-gdsf",
-    "volatile-adaptive",
-];
 
 /// The table.
 #[rustfmt::skip]
@@ -522,7 +505,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "Memory limit of this node for data, replicas and overhead, beyond what it uses at startup. At the \
          limit it evicts keys or refuses writes, according to `maxmemory-policy`. A percentage such as `75%` \
          refers to the limit of its container or service, or else to the machine's memory. 0 means no limit.").unit("bytes").live().redis(),
-    Directive::new(Memory, "maxmemory-policy", Kind::Enum(POLICIES), "noeviction",
+    Directive::new(Memory, "maxmemory-policy", Kind::Enum(&Policy::NAMES), "noeviction",
         "Eviction policy at maxmemory. `noeviction` refuses writes, `allkeys-` policies evict any key, and \
          `volatile-` policies only keys with a TTL. Besides Redis's there are `s3fifo`, `gdsf` (large and \
          rarely used keys first) and `adaptive` (the better of LRU and S3-FIFO at the time).").live().redis(),

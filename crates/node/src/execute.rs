@@ -290,7 +290,7 @@ impl<'a> Executor<'a> {
         let partitions = self.partition_locks.len();
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, locked_db, ALL_KEYS, mode)?;
-            if mode == Mode::Shared {
+            if !mode.writes() {
                 self.expire_listed(*id, state, wall)?;
             }
             run(db, wall, partitions, access(*id, state, self.encodes));

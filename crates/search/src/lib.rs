@@ -1,8 +1,11 @@
 //! Secondary indexes: schemas, queries, text and vector search (`docs/design/0034-search.md`).
 //!
-//! A node has one [`Index`] for all its partitions. Each primary runs a [`Request`] on its [`Share`] of them, and
-//! the client's node merges the [`Partial`] results into the reply. Must not know the store, locks or the
-//! cluster: it sees keys only as [`Document`]s.
+//! For each `FT.CREATE`, a node has one [`Index`] over all its partitions. Each primary runs a [`Request`] on its
+//! [`Share`] of them, and the client's node merges the [`Partial`] results into the reply. Must not know the store,
+//! locks or the cluster: it sees keys only as [`Document`]s.
+//!
+//! A type of field is declared in `schema`, read from keys in `document`, kept in `index`, asked for in `query`,
+//! matched in `share` and described in `info`. `vector::field` chooses between the kinds of vector index.
 
 mod aggregate;
 mod arguments;

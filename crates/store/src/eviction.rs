@@ -11,10 +11,12 @@
 //!   Partition --notes--> AccessClock --inbox--> Evictor --Token--> caller: Effect::Remove { cause: Evicted }
 //!       ^ tick, uses (in entries) --------- Entries ---------^
 //! ```
-//! - [`queues`](self): `lru`, `s3fifo` and `adaptive`, which follows whichever of the two is better at the
+//! - `queues.rs`: `lru`, `s3fifo` and `adaptive`, which follows whichever of the two is better at the
 //!   time by simulating both on a sample of the keys.
-//! - `gdsf`: a heap of priorities by size and uses. `lfu` and `random` sample keys from the tables; `ttl`
-//!   uses the expiry index.
+//! - `sized.rs`: `gdsf`, a heap of priorities by size and uses.
+//! - `sampled.rs`: `lfu` and `random` sample keys from the tables. `ttl` uses the expiry index.
+//!
+//! A new rule gets its names in `policy.rs`, its choice in `evictor.rs`, and its way to count uses in `access_clock.rs`.
 //!
 //! A tracked key takes eight bytes of queue and about three of ghost; sampling policies take nothing. Without
 //! a policy nothing is stored or reported. One eviction examines at most 32 keys. Left out: admission (a

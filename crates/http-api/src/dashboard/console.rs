@@ -78,6 +78,7 @@ fn login(server: &Server, user: &User) -> String {
         databases.into_iter().map(|(db, name)| name.unwrap_or_else(|| db.to_string())).collect();
     let may = CONTROLS.iter().filter(|(name, rest)| permits(first, &format!("{name} {rest}")));
     let may: Vec<_> = may.map(|(name, _)| name).collect();
+    let policies = store::eviction::Policy::NAMES;
     let user = String::from_utf8_lossy(user.name());
-    serde_json::json!({ "user": user, "node": server.node_name, "stores": stores, "may": may }).to_string()
+    serde_json::json!({ "user": user, "node": server.node_name, "stores": stores, "may": may, "policies": policies }).to_string()
 }

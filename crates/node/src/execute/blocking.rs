@@ -129,7 +129,7 @@ impl Executor<'_> {
     ) -> Result<(), Refusal> {
         if command.run.is_everywhere() {
             // Some key may always be reserved; a transaction waits only for the reservations before it.
-            let waits = mode == Mode::Exclusive && states.iter().any(|(_, it)| it.blocked.has_reservations());
+            let waits = mode.writes() && states.iter().any(|(_, it)| it.blocked.has_reservations());
             return if waits { Err(Refusal::NeedsTransaction) } else { Ok(()) };
         }
         let intent = self.intent(mode, command.properties);

@@ -174,7 +174,7 @@ impl Executor<'_> {
         let written = command.keys_with_flags(args).filter(|(_, flags)| !names_some || is_written(*flags));
         let mut partitions =
             written.filter_map(|(at, _)| Some(self.layout.partition_of(self.db, args.get(at)?)));
-        Mode::of(command) == Mode::Exclusive
+        Mode::of(command).writes()
             && partitions.next().is_some_and(|first| partitions.any(|other| other != first))
     }
 }

@@ -19,7 +19,7 @@ impl Executor<'_> {
         command: &Command,
         args: Args<'_>,
     ) -> bool {
-        let outruns = if Mode::of(command) == Mode::Exclusive {
+        let outruns = if Mode::of(command).writes() {
             states.iter().any(|(_, state)| state.readers.exist(self.now))
         } else if command.run.is_everywhere() || command.derives_keys() {
             states.iter().any(|(_, state)| state.unseen_write(ALL_KEYS, self.now).is_some())

@@ -305,8 +305,7 @@ impl State {
                 first < member && queue.would_hold(intent, View { store: &self.store, now })
             }
             _ => {
-                queue.writer =
-                    (intent.mode == Mode::Exclusive).then_some((transaction, member)).or(queue.writer);
+                queue.writer = intent.mode.writes().then_some((transaction, member)).or(queue.writer);
                 false
             }
         }

@@ -18,7 +18,7 @@ use std::hash::BuildHasherDefault;
 use std::time::Duration;
 use stdx::{Mono, planted};
 
-/// How a key is locked.
+/// How a key is locked, from the weakest mode to the strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Mode {
     /// Others may read it.
@@ -39,6 +39,14 @@ impl Mode {
 
     pub(crate) fn exclusive_if(is_exclusive: bool) -> Mode {
         if is_exclusive { Mode::Exclusive } else { Mode::Shared }
+    }
+
+    /// Whether its holder may change the key.
+    pub(crate) fn writes(self) -> bool {
+        match self {
+            Mode::Shared => false,
+            Mode::Exclusive => true,
+        }
     }
 
     pub(crate) fn conflicts_with(self, other: Mode) -> bool {

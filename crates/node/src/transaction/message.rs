@@ -311,7 +311,11 @@ pub(crate) struct Operation {
 impl Operation {
     pub(crate) fn encode(&self, arguments: &[&[u8]], out: &mut Argv) {
         let flags = bits([
-            self.mode == Mode::Exclusive,
+            // One bit: a third mode needs another encoding, and a feature level.
+            match self.mode {
+                Mode::Shared => false,
+                Mode::Exclusive => true,
+            },
             self.version == Version::Resp3,
             self.touch,
             self.is_uncounted,

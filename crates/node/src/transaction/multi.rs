@@ -51,9 +51,7 @@ impl WirePlan<'_> {
     }
 
     pub(crate) fn writes(&self) -> bool {
-        self.commands
-            .iter()
-            .any(|queued| queued.command.as_ref().is_ok_and(|it| Mode::of(it) == Mode::Exclusive))
+        self.commands.iter().any(|queued| queued.command.as_ref().is_ok_and(|it| Mode::of(it).writes()))
     }
 
     pub(crate) fn has_messages(&self) -> bool {

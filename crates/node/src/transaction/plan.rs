@@ -185,7 +185,7 @@ impl Planner<'_> {
 
     /// Adds an operation that writes if the command does.
     fn run(&mut self, participant: usize, action: Action, arguments: &[&[u8]]) -> Slot {
-        self.rounds.has_writes |= Mode::of(self.command) == Mode::Exclusive;
+        self.rounds.has_writes |= Mode::of(self.command).writes();
         self.read(participant, action, arguments)
     }
 

@@ -91,7 +91,7 @@ impl AccessClock {
         match self.policy {
             Policy::Evict(scope, Rule::Lru | Rule::S3Fifo | Rule::Gdsf | Rule::Adaptive) => Some(scope),
             Policy::Evict(Scope::Volatile, Rule::Lfu | Rule::Random) => Some(Scope::Volatile),
-            Policy::NoEviction | Policy::Evict(..) => None,
+            Policy::NoEviction | Policy::Evict(_, Rule::Lfu | Rule::Random | Rule::Ttl) => None,
         }
     }
 
@@ -102,7 +102,9 @@ impl AccessClock {
                 Counting::Ticks((self.tick.load(Relaxed) % TICKS) as u8)
             }
             Policy::Evict(_, Rule::Gdsf) => Counting::Linear,
-            Policy::NoEviction | Policy::Evict(..) => Counting::Logarithmic,
+            Policy::NoEviction | Policy::Evict(_, Rule::Lfu | Rule::Random | Rule::Ttl) => {
+                Counting::Logarithmic
+            }
         };
         Moment { seconds, counting }
     }

@@ -57,6 +57,16 @@ const NAMES: [(&str, Policy); 14] = [
 ];
 
 impl Policy {
+    /// The names of [`Policy::all`], for the directive and the console.
+    pub const NAMES: [&str; NAMES.len()] = {
+        let (mut names, mut at) = ([""; NAMES.len()], 0);
+        while at < names.len() {
+            names[at] = NAMES[at].0;
+            at += 1;
+        }
+        names
+    };
+
     /// All policies, Redis's first.
     pub fn all() -> impl Iterator<Item = Policy> {
         NAMES.iter().map(|(_, policy)| *policy)

@@ -7,12 +7,13 @@ import { keysView } from "./keys.js";
 import { clientsView, nodesView, slowLogView } from "./server.js";
 import { storesView } from "./stores.js";
 
-/** @typedef {{user: string, node: string, stores: string[], may: string[]}} Login */
+/** @typedef {{user: string, node: string, stores: string[], may: string[], policies: string[]}} Login */
 /**
  * @typedef {object} Context
  * @property {Store} store
  * @property {string} node
  * @property {string[]} may Commands that the user may run. This only hides controls: the server checks.
+ * @property {string[]} policies The names of the eviction policies.
  * @property {AbortSignal} left Fires when the view is replaced.
  * @property {() => Promise<void>} refresh
  * @property {(store: string) => void} select

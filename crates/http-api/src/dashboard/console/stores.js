@@ -8,13 +8,6 @@ import { count, duration, size } from "./format.js";
 
 /** @typedef {import("./main.js").Context} Context */
 
-const ORDERS = ["lru", "lfu", "s3fifo", "gdsf", "adaptive", "random"];
-const POLICIES = [
-  "default",
-  "noeviction",
-  ...ORDERS.map((it) => `allkeys-${it}`),
-  ...[...ORDERS, "ttl"].map((it) => `volatile-${it}`),
-];
 const COLUMNS = {
   Name: "",
   DB: "number",
@@ -31,11 +24,11 @@ const COLUMNS = {
 };
 
 /** Creates or changes a store. @param {Context} context @param {Record<string, string>} [info] */
-async function edit({ store, refresh }, info) {
+async function edit({ store, refresh, policies }, info) {
   const name = line("Name", { required: "" });
   const rules = Object.entries({
     maxmemory: line("Memory limit in the whole cluster", { placeholder: "none, or a size like 512mb" }),
-    policy: choice("Eviction policy", POLICIES),
+    policy: choice("Eviction policy", ["default", ...policies]),
     ttl: seconds("Default TTL in seconds"),
     persist: choice("Persist", ["yes", "no"]),
     compression: choice("Compression", ["default", "auto", "always", "no"]),

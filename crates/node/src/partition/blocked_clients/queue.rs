@@ -149,8 +149,7 @@ impl Queue {
             !is_behind || self.holds_push(intent)
         } else {
             // A stream's reader loses nothing by further entries.
-            let is_write =
-                intent.mode == Mode::Exclusive && !intent.properties.has(Properties::APPENDS_ENTRY);
+            let is_write = intent.mode.writes() && !intent.properties.has(Properties::APPENDS_ENTRY);
             (is_write && self.is_reserved()) || (is_token_due && self.clients.iter().any(|it| is_first(it)))
         };
         if is_held {

@@ -266,7 +266,7 @@ pub(super) fn planner<'a>(
         repeats: context.repeats,
         operation: Operation {
             mode: context.operation.mode.max(Mode::of(command)),
-            is_uncounted: Mode::of(command) == Mode::Exclusive && !command.flags.has(Flags::READONLY),
+            is_uncounted: Mode::of(command).writes() && !command.flags.has(Flags::READONLY),
             ..context.operation
         },
     }

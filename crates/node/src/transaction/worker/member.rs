@@ -156,7 +156,7 @@ impl Member {
 
     /// Whether it may write.
     pub(crate) fn writes(&self) -> bool {
-        self.statements.iter().any(|it| Mode::of(it.command) == Mode::Exclusive)
+        self.statements.iter().any(|it| Mode::of(it.command).writes())
     }
 
     /// Those of the keys that it names.

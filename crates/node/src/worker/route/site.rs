@@ -81,7 +81,7 @@ fn has_writes(worker: &Worker) -> bool {
 }
 
 pub(super) fn writes(request: &Request) -> bool {
-    has_command(request, |it| Mode::of(it) == Mode::Exclusive)
+    has_command(request, |it| Mode::of(it).writes())
 }
 
 fn has_command(request: &Request, is_it: impl Fn(&Command) -> bool) -> bool {
