@@ -59,7 +59,7 @@ use protocol::Reply;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
-use stdx::{PartitionId, Random, planted};
+use stdx::{PartitionId, Random};
 
 /// Most deferred commands per worker; further ones are refused at once.
 const DEFERRED_MAX: usize = 100_000;
@@ -124,7 +124,7 @@ fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Opt
         (Scope::Keys, Run::Nodes { merge, .. }) => Some(scatter_nodes(worker, call, merge, out)),
         (Scope::Keys, Run::Agree(plan)) => attempt_agreed(worker, call, plan, out),
         (Scope::Node, _) => {
-            match worker.fan_outs.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
+            match worker.fan_outs.node_of_part(reply_to) {
                 // Another node returned its part unexecuted; this node has already run its own.
                 Some(node) => {
                     send_to_node(

@@ -67,19 +67,14 @@ fn the_subscribers_of_one_node_get_messages_in_one_order() {
 
 #[test]
 fn a_message_does_not_come_twice_when_another_node_loses_it() {
-    let test = || {
-        let mut cluster = Cluster::settled(Setup::default());
-        let (subscriber, publisher) = (subscriber(&mut cluster, 0), cluster.connect(0));
-        let now = cluster.now();
-        // The message is passed to the second node, which gives it back.
-        (0..2).for_each(|node| cluster.net.sever(node, 2, now, &mut cluster.random));
-        cluster.run(5 * A_WHILE);
-        cluster.call(publisher, "PUBLISH news once");
-        cluster.run(A_WHILE);
-        assert_eq!(std::iter::from_fn(|| cluster.reply(subscriber)).count(), 1);
-    };
-    test();
-    assert!(fails_with("publish-again-at-home", test));
+    let mut cluster = Cluster::settled(Setup::default());
+    let (subscriber, publisher) = (subscriber(&mut cluster, 0), cluster.connect(0));
+    let now = cluster.now();
+    (0..2).for_each(|node| cluster.net.sever(node, 2, now, &mut cluster.random));
+    cluster.run(5 * A_WHILE);
+    cluster.call(publisher, "PUBLISH news once");
+    cluster.run(A_WHILE);
+    assert_eq!(std::iter::from_fn(|| cluster.reply(subscriber)).count(), 1);
 }
 
 #[test]

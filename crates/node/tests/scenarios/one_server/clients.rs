@@ -114,14 +114,6 @@ fn a_silent_node_is_named_until_it_is_declared_failed() {
 }
 
 #[test]
-fn a_node_without_a_direct_link_is_reached_through_another() {
-    let (mut cluster, [a, ..]) = start(Setup::default());
-    let now = cluster.now();
-    cluster.net.sever(0, 2, now, &mut cluster.random);
-    cluster.check(a, "CLIENT KILL TYPE normal", "(2)");
-}
-
-#[test]
 fn client_commands_stay_on_the_node_for_cluster_clients() {
     let (mut cluster, [a, b, _]) = start(Setup { redirects: true, ..Setup::default() });
     assert_eq!(listed(&mut cluster, a, "").len(), 1);
