@@ -19,7 +19,7 @@ use crate::shared::local_node::LocalNode;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
 use stdx::Mono;
 use stdx::stores::Stores;
 
@@ -28,6 +28,8 @@ pub(crate) struct Indexes {
     node: Arc<LocalNode>,
     usage: Arc<Usage>,
     all: RwLock<BTreeMap<u64, Arc<LiveIndex>>>,
+    /// Their sizes together.
+    bytes: Arc<AtomicI64>,
     /// They take turns in the background.
     turn: AtomicUsize,
 }
@@ -38,6 +40,7 @@ impl Indexes {
             node: Arc::clone(node),
             usage: Arc::clone(usage),
             all: RwLock::default(),
+            bytes: Arc::default(),
             turn: AtomicUsize::default(),
         }
     }
@@ -54,10 +57,10 @@ impl Indexes {
         }
         let mut all = BTreeMap::new();
         for (id, definition) in stores.indexes() {
-            match dropped
-                .remove(id)
-                .map_or_else(|| LiveIndex::new(&self.node, &self.usage, definition).map(Arc::new), Ok)
-            {
+            match dropped.remove(id).map_or_else(
+                || LiveIndex::new(&self.node, &self.usage, &self.bytes, definition).map(Arc::new),
+                Ok,
+            ) {
                 Ok(index) => _ = all.insert(*id, index),
                 Err(error) => {
                     tracing::error!(index = ?definition.name, error, "this node cannot build an index");

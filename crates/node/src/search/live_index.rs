@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use search::{Extracted, Index, Schema};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 use stdx::stores::IndexDefinition;
 use stdx::{Mono, PartitionId, Wall};
@@ -38,6 +39,9 @@ pub(crate) struct LiveIndex {
     usage: Arc<Usage>,
     pub(crate) schema: Arc<Schema>,
     pub(crate) keys: Arc<IndexedKeys>,
+    /// Its size by partition, and the sum over all indexes of the node.
+    bytes: Box<[AtomicI64]>,
+    bytes_of_all: Arc<AtomicI64>,
     /// Locked before any partition.
     state: Mutex<Indexing>,
 }
@@ -119,6 +123,7 @@ impl LiveIndex {
     pub(super) fn new(
         node: &Arc<LocalNode>,
         usage: &Arc<Usage>,
+        bytes_of_all: &Arc<AtomicI64>,
         definition: &IndexDefinition,
     ) -> Result<LiveIndex, String> {
         let schema =
@@ -138,6 +143,8 @@ impl LiveIndex {
             usage: Arc::clone(usage),
             schema,
             keys: Arc::new(keys),
+            bytes: node.partition_locks().iter().map(|_| AtomicI64::new(0)).collect(),
+            bytes_of_all: Arc::clone(bytes_of_all),
             state: Mutex::new(state),
         })
     }
@@ -194,9 +201,11 @@ impl LiveIndex {
         Some(if self.step(&mut state, ticket).is_ok() { now } else { now + BUSY_PAUSE })
     }
 
+    /// The indexes together may always take that share: copies, a log or overhead can take a node above its limit first.
     fn has_room(&self, excess_share: u64) -> bool {
         let limit = self.usage.limit();
-        limit == 0 || self.usage.kept_bytes().saturating_sub(limit) <= limit / excess_share
+        let excess = self.usage.kept_bytes().saturating_sub(limit);
+        limit == 0 || excess.min(self.bytes_of_all.load(Relaxed).max(0) as u64) <= limit / excess_share
     }
 
     fn has_changes(&self) -> bool {
@@ -238,6 +247,12 @@ impl LiveIndex {
             step.index.link_one();
         }
         if step.cost == 0 && !step.scans.have_ended_for(ticket.round) { Err(NotYet::NoRoom) } else { Ok(()) }
+    }
+}
+
+impl Drop for LiveIndex {
+    fn drop(&mut self) {
+        self.bytes_of_all.fetch_sub(self.bytes.iter().map(|it| it.load(Relaxed)).sum(), Relaxed);
     }
 }
 
@@ -339,6 +354,8 @@ impl Step<'_> {
     fn report_bytes(&self, partition: PartitionId) {
         let is_scanning = self.scans.partitions.iter().any(|(id, _)| *id == partition);
         let (counts, mut state) = (self.index.counts(partition), self.committed(partition));
+        let before = self.live.bytes[usize::from(partition.0)].swap(counts.bytes, Relaxed);
+        self.live.bytes_of_all.fetch_add(counts.bytes - before, Relaxed);
         state.store.set_index_bytes(
             &self.live.keys,
             counts.bytes,

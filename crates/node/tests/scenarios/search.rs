@@ -176,3 +176,13 @@ fn an_index_counts_for_its_store_and_goes_with_it_or_with_a_flush() {
     }
     cluster.check(other, "FT.CREATE i SCHEMA n TAG", "-Index already exists");
 }
+
+#[test]
+fn a_small_index_is_built_on_a_node_that_its_keys_have_taken_above_the_limit() {
+    let limited = Some((1, 200_000, store::eviction::Policy::NoEviction));
+    let mut cluster = Cluster::settled(Setup { copies: 1, limited, ..Setup::default() });
+    let (client, key) = (cluster.connect(1), cluster.key_on(1, "k"));
+    cluster.check(client, "FT.CREATE i SCHEMA t TAG", "OK");
+    cluster.check(client, &format!("HSET {key} t a filler {}", "x".repeat(300_000)), "(2)");
+    cluster.check(client, "FT.SEARCH i @t:{a} LIMIT 0 0", "[(1)]");
+}
