@@ -10,6 +10,7 @@ use workload::CommandLine;
 const STORE_DOCUMENTS: u64 = 300;
 /// Nodes are full long before so many pipelines of writes.
 const PIPELINES_MAX: usize = 1_000;
+const TOP_UP_PIPELINES_MAX: usize = 20;
 /// What a node may hold of its limit once the cluster is quiet.
 const PERCENT_MAX: u64 = 105;
 
@@ -34,6 +35,19 @@ impl World {
             }
         }
         Err("the nodes do not become full".to_owned())
+    }
+
+    /// Writes until one more key is evicted. Gives up on a cluster that is far from full.
+    pub(super) fn write_until_eviction(&mut self) -> Result<(), String> {
+        let before = self.evictions.clone();
+        for _ in 0..TOP_UP_PIPELINES_MAX {
+            if self.evictions != before {
+                break;
+            }
+            let writes = self.multi_key.documents.begin_writes(0, self.now);
+            self.call_for_documents(0, &writes)?;
+        }
+        Ok(())
     }
 
     /// Reads and searches all documents of a healthy cluster twice, so that both ways must agree.

@@ -114,6 +114,16 @@ impl World {
             return Ok(());
         }
         self.heal_standby()?;
+        self.await_equal_standby()?;
+        // A late full sync would hide evictions that the stream of changes leaves out.
+        if self.setup.eviction.is_some_and(|it| it.name().starts_with("allkeys")) {
+            self.write_until_eviction()?;
+            self.await_equal_standby()?;
+        }
+        Ok(())
+    }
+
+    fn await_equal_standby(&mut self) -> Result<(), String> {
         let deadline = self.now + HEALS_WITHIN;
         while let Err(difference) = self.compare_with_standby() {
             let site = self.standby_state();
