@@ -45,7 +45,9 @@ const SHORT_OPTIONS: &str = "simplest,maxmemory=allkeys,compression=auto,store=e
 const SIZES: [usize; 3] = [3, 5, 7];
 /// Enough to upgrade the largest cluster.
 const ROUNDS_PER_CLUSTER: u64 = 8;
-/// Operations on several keys that have to be acknowledged, in the long form and in the short one.
+/// The multi-key operations that count are those of clusters up to this size whose histories are judged.
+const COUNTED_NODES_MAX: usize = 5;
+/// Operations on several keys that have to be acknowledged in those, in the long form and in the short one.
 const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
 /// Within this many operations, every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
@@ -79,20 +81,28 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         (context.rounds(120, 4), context.operations(MULTI_KEY_OPERATIONS.0, MULTI_KEY_OPERATIONS.1));
     let is_fixed = context.short && context.asked_seed.is_none();
     let (first_seed, fixed) = if is_fixed { (SHORT_SEED, SHORT_OPTIONS) } else { (context.seed, "") };
+    let (mut clusters, mut counted_rounds) = (Vec::new(), 0);
     for number in 0..rounds.div_ceil(ROUNDS_PER_CLUSTER) {
         let seed = first_seed + number;
         let options = Options::of_seed(seed).with(fixed)?.with(&context.options)?;
+        let nodes = SIZES[seed as usize % SIZES.len()];
+        let rounds = ROUNDS_PER_CLUSTER.min(rounds - number * ROUNDS_PER_CLUSTER);
+        let is_counted = nodes <= COUNTED_NODES_MAX && !options::may_lose(&options);
+        counted_rounds += if is_counted { rounds } else { 0 };
+        clusters.push((seed, options, nodes, rounds, is_counted));
+    }
+    for (seed, options, nodes, rounds, is_counted) in clusters {
         let run = Run {
             context,
             seed,
             options: &options,
-            nodes: SIZES[seed as usize % SIZES.len()],
-            rounds: ROUNDS_PER_CLUSTER.min(rounds - number * ROUNDS_PER_CLUSTER),
+            nodes,
+            rounds,
             registers: Registers::tagged("nemesis", WRITERS * REGISTERS_PER_WRITER, Vec::new(), BATCH),
             contenders: Contenders::new("contested"),
             multi_key: MultiKey::new(seed),
             documents: DocumentClients::new(seed, &options),
-            operations_per_round: operations.div_ceil(rounds),
+            operations_per_round: if is_counted { operations.div_ceil(counted_rounds) } else { 1 },
         };
         let title = format!("seed {seed}");
         println!("   {title}, {} nodes: {}", run.nodes, options.labels().join(","));
@@ -109,13 +119,14 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             judge_order(&mut report, &title, &run.contenders);
             run.multi_key.judge(&mut report, &title, &context.artefacts())?;
         }
-        figures.add(&run.multi_key.figures());
+        if is_counted {
+            figures.add(&run.multi_key.figures());
+        }
     }
-    report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
-    if operations >= COVERAGE_OPERATIONS_MIN {
-        let missing = figures.never_succeeded();
-        missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
-        report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
+    if counted_rounds > 0 {
+        judge_counts(&mut report, &figures, operations);
+    } else {
+        report.skip("the count of multi-key operations: every cluster was larger, or had `acks primary`");
     }
     report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
@@ -145,6 +156,20 @@ struct Seen {
     pairs: BTreeSet<String>,
     /// The most reads at replicas that the running processes had counted after a round.
     replica_reads: u64,
+}
+
+fn judge_counts(report: &mut Report, figures: &Figures, operations: u64) {
+    report.at_least(
+        &format!("multi-key operations, up to {COUNTED_NODES_MAX} nodes"),
+        figures.multi_key as f64,
+        operations as f64,
+        "",
+    );
+    if operations >= COVERAGE_OPERATIONS_MIN {
+        let missing = figures.never_succeeded();
+        missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
+        report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
+    }
 }
 
 fn judge_registers(report: &mut Report, title: &str, registers: &Registers) {
