@@ -123,7 +123,7 @@ impl WriteCtx<'_> {
             .map(|entry| (entry.memory_bytes(), entry.plain_memory_bytes()))
             .filter(|(held, plain)| plain > held);
         match sizes.zip(self.set.of_ref(key).0.store.room.as_ref()) {
-            Some(((held, plain), room)) if room.is_overdrawn() || !room.allows(held, plain) => {
+            Some(((held, plain), room)) if room.is_overdrawn() || !room.has_free(plain - held) => {
                 Err(CommandError::Bare(NO_ROOM))
             }
             _ => Ok(()),

@@ -58,7 +58,6 @@ pub(crate) struct Usage {
     pub(crate) backlog_bytes: AtomicU64,
     /// What followers may keep allocated beside that, without counting as overhead.
     pub(crate) idle_backlog_bytes: AtomicU64,
-    pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
     /// Bytes in each worker's buffers; `u64::MAX` if unknown.
@@ -83,7 +82,6 @@ impl Usage {
             backup_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
             idle_backlog_bytes: AtomicU64::new(0),
-            overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
             workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
             buffered_bytes: (0..node.config.workers).map(|_| AtomicU64::new(0)).collect(),
@@ -119,7 +117,7 @@ impl Usage {
             samples.pop_front();
         }
         let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
-        self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
+        self.data.overhead_bytes.store(self.data.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
     }
 
     /// The memory state without evicting. Bytes waiting for lazy free cause no eviction and no refusal.
@@ -140,7 +138,7 @@ impl Usage {
         if planted("evict-for-what-is-in-transit") {
             return self.allocated_bytes();
         }
-        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
+        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.data.overhead_bytes.load(Relaxed)
     }
 
     /// What is counted exactly, but in no partition.
@@ -168,7 +166,7 @@ impl Usage {
 
     /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
-        let others = self.bytes_beside_data() + self.overhead_bytes.load(Relaxed);
+        let others = self.bytes_beside_data() + self.data.overhead_bytes.load(Relaxed);
         self.allocated_bytes().saturating_sub(data_bytes + others)
     }
 
@@ -293,7 +291,7 @@ mod tests {
                 now = now + Duration::from_millis(50);
                 memory.estimate_overhead(now, rest, transit);
             }
-            memory.overhead_bytes.load(Relaxed)
+            memory.data.overhead_bytes.load(Relaxed)
         };
         assert_eq!(after(2, 1_000, 0), 1_000);
         assert_eq!(after(0, 90_000, 0), 1_000, "a burst that no worker knows of");

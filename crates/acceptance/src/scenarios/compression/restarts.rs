@@ -107,7 +107,7 @@ pub(super) fn check_limits(context: &Context, corpora: &[Corpus], report: &mut R
     Ok(())
 }
 
-/// Commands that Redis allows when it is full, and that decompress a value, keep the data within the limit.
+/// Commands that Redis allows when it is full, and that decompress a value, take no node past its limit.
 pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report) -> Result<()> {
     const LIMIT_BYTES: u64 = 16 << 20;
     const KEYS: usize = 4_000;
@@ -125,8 +125,8 @@ pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report)
                 _ => {}
             }
         }
-        let percent = 100.0 * client.figure("memory", "used_memory_dataset")? as f64 / LIMIT_BYTES as f64;
-        report.at_most(&format!("data after {command}"), percent, 105.0, "%");
+        let percent = 100.0 * client.figure("memory", "used_memory")? as f64 / LIMIT_BYTES as f64;
+        report.at_most(&format!("memory after {command}"), percent, 105.0, "%");
     }
     Ok(())
 }
