@@ -43,7 +43,7 @@ use stdx::{Epoch, PartitionId, Wall};
 use threads::Running;
 use unfinished_log::UnfinishedLog;
 
-use cluster::ClusterMap;
+use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy};
 use config::{Config, Directives, Fsync};
 use load::{Loaded, Read};
 pub use saver::SaveScope;
@@ -180,6 +180,8 @@ pub struct Persistence {
     without_log: OnceLock<Running>,
     with_log: OnceLock<Running>,
     on_failure: OnceLock<OnFailure>,
+    /// Set where the simulator runs the saver.
+    simulated_sleep: OnceLock<saver::Sleep>,
 }
 
 impl Persistence {
@@ -235,6 +237,7 @@ impl Persistence {
             log_dir: config.dir.join(&config.appenddirname),
             space: Arc::default(),
             on_failure: OnceLock::new(),
+            simulated_sleep: OnceLock::new(),
         })
     }
 
@@ -277,6 +280,26 @@ impl Persistence {
         *self.loading_since.lock() = None;
         self.shared.set_loading(false);
         Ok(whole)
+    }
+
+    /// [`Persistence::start`] for the node `me`. Returns the partitions that may continue here if no other node has them.
+    pub fn start_as(
+        self: &Arc<Self>,
+        me: NodeId,
+        last_map: &ClusterMap,
+    ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
+        let is_only_here = |partition| match last_map.assignment(partition) {
+            Some(assignment) => assignment.in_sync == [me],
+            None => !last_map.is_bootstrapped(),
+        };
+        let loaded = self.start(&is_only_here, last_map)?;
+        // An old snapshot must not displace a replica that is merely out of reach. The leader turns to it once
+        // no in-sync copy is left.
+        let is_older_copy = self.is_behind()
+            && !last_map.is_sole_member(me)
+            && (last_map.feature_level() >= FeatureLevel::V0_3
+                || last_map.last_copy_policy_of(me) != LastCopyPolicy::Empty);
+        Ok(if is_older_copy { Vec::new() } else { loaded })
     }
 
     fn start_without_log(

@@ -12,7 +12,7 @@ pub(crate) use standalone::Standalone;
 use commands::host::SaveError;
 use commands::info::SavingInfo;
 use node::{Ended, LiveCopy, NoCopy, Shared, Tail};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use persistence::{Failure, SnapshotError, SnapshotSummary, SnapshotWriter};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -117,6 +117,9 @@ trait MarkedLog {
     }
 }
 
+/// Returns once so much of a simulation's time has passed.
+pub(crate) type Sleep = Arc<dyn Fn(Duration) + Send + Sync>;
+
 /// Writes snapshots on a thread of its own.
 pub(crate) struct Saver {
     dir: PathBuf,
@@ -126,6 +129,7 @@ pub(crate) struct Saver {
     set_aside: Arc<SetAside>,
     desk: Mutex<SaverState>,
     changed: Condvar,
+    simulated_sleep: Option<Sleep>,
     partitions_done: AtomicU64,
     has_saved: AtomicBool,
 }
@@ -187,6 +191,7 @@ impl Saver {
                 ..SaverState::default()
             }),
             changed: Condvar::new(),
+            simulated_sleep: persistence.simulated_sleep.get().cloned(),
             partitions_done: AtomicU64::new(0),
             has_saved: AtomicBool::new(false),
         }
@@ -273,7 +278,7 @@ impl Saver {
             let is_awaited = self.destination.is_awaited(self);
             let mut desk = self.desk.lock();
             if !desk.requested && !desk.stopping && !is_awaited {
-                self.changed.wait_for(&mut desk, LOOK_PERIOD);
+                self.wait(&mut desk, LOOK_PERIOD);
             }
             if desk.stopping {
                 let tell = desk.tell.take();
@@ -445,11 +450,19 @@ impl Saver {
         Ok(())
     }
 
+    /// Waits for so long, or until a request comes. All waits of the saver go through here.
+    fn wait(&self, desk: &mut MutexGuard<'_, SaverState>, time: Duration) {
+        match &self.simulated_sleep {
+            Some(sleep) => MutexGuard::unlocked(desk, || sleep(time)),
+            None => _ = self.changed.wait_for(desk, time),
+        }
+    }
+
     /// Waits until then, or until the save is cancelled or the server stops.
     fn pause(&self, until: Mono) {
         let mut desk = self.desk.lock();
         while !desk.stopping && !desk.cancelled && !desk.is_final && self.now() < until {
-            self.changed.wait_for(&mut desk, until.since(self.now()));
+            self.wait(&mut desk, until.since(self.now()));
         }
     }
 
@@ -479,7 +492,7 @@ impl Saver {
             if self.now().since(began) >= PARTITION_TIMEOUT {
                 return Err(SaveFailure::Syncing(partition));
             }
-            std::thread::sleep(PARTITION_PAUSE);
+            self.wait(&mut self.desk.lock(), PARTITION_PAUSE);
         }
     }
 

@@ -1,8 +1,13 @@
 //! A node's log without threads, for the simulator's disk. Files, journal and recovery are those of
-//! [`Persistence`](super::Persistence); it takes no snapshots.
+//! [`Persistence`](super::Persistence). A [`SimulatedSaver`] takes the snapshots.
+
+mod saver;
+
+pub use saver::SimulatedSaver;
 
 use node::Shared;
-use persistence::{Disk, Flusher, Options, Plan, Progress, SyncPolicy};
+use parking_lot::Mutex;
+use persistence::{Disk, Flusher, Options, Plan, Progress, Snapshots, SyncPolicy};
 use std::path::Path;
 use std::sync::Arc;
 use stdx::{Epoch, PartitionId};
@@ -13,7 +18,9 @@ use super::{AnyError, SNAPSHOTS_KEPT, load};
 /// The log of one simulated process.
 pub struct SimulatedLog {
     shared: Arc<Shared>,
-    flusher: Flusher,
+    flusher: Arc<Mutex<Flusher>>,
+    /// Until a saver takes them.
+    snapshots: Option<Snapshots>,
     journal: Arc<LogJournal>,
     /// The position up to which durability was reported to the node.
     reported: u64,
@@ -44,7 +51,13 @@ impl SimulatedLog {
         let journal = Arc::new(LogJournal::new(log.appender, std::sync::Weak::new(), policy, Arc::default()));
         shared.set_journal(Arc::clone(&journal) as _);
         Ok((
-            SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, journal, reported: 0 },
+            SimulatedLog {
+                shared: Arc::clone(shared),
+                flusher: Arc::new(log.flusher.into()),
+                snapshots: Some(log.snapshots),
+                journal,
+                reported: 0,
+            },
             loaded.whole,
         ))
     }
@@ -52,9 +65,11 @@ impl SimulatedLog {
     /// One round of the writer thread: writes, syncs if that is due, and notifies the node.
     pub fn turn(&mut self) -> Result<(), AnyError> {
         let now = self.shared.clock().mono();
-        let turn = self.journal.turn(&mut self.flusher, now).map_err(|failure| failure.to_string())?;
+        let turn = self.journal.turn(&mut self.flusher.lock(), now).map_err(|failure| failure.to_string())?;
         if let Some(sync) = turn.sync {
-            sync.run().and_then(|it| self.flusher.synced(it)).map_err(|failure| failure.to_string())?;
+            sync.run()
+                .and_then(|it| self.flusher.lock().synced(it))
+                .map_err(|failure| failure.to_string())?;
         }
         if turn.durable.0 > self.reported {
             self.reported = turn.durable.0;

@@ -35,7 +35,7 @@ impl Persistence {
     pub(crate) fn run_without_log(self: &Arc<Self>, saver: Saver) -> Result<(), AnyError> {
         let saver = Arc::new(saver);
         let (persistence, saving) = (Arc::clone(self), Arc::clone(&saver));
-        let saving = critical_thread::spawn("aof-saver", move || {
+        let save = move || {
             let mut errors = RateLimit::default();
             while saving.run() {
                 let outcome = persistence.turn_log_on();
@@ -48,8 +48,10 @@ impl Persistence {
                     Err(_repeated) => {}
                 }
             }
-        })?;
-        let running = Running { journal: None, saver, saving: Some(saving).into(), writing: None.into() };
+        };
+        let is_real = self.simulated_sleep.get().is_none();
+        let saving = is_real.then(|| critical_thread::spawn("aof-saver", save)).transpose()?;
+        let running = Running { journal: None, saver, saving: saving.into(), writing: None.into() };
         self.without_log.set(running).map_err(|_| STARTED_TWICE.into())
     }
 

@@ -29,7 +29,7 @@
 //!
 //! # Left out
 //!
-//! Concurrent threads: workers take turns. Snapshots of data on disk. Some checks have runs of their own, which
+//! Concurrent threads: workers take turns. Some checks have runs of their own, which
 //! draw no options: placement by bytes (`memory`), clients that never retry (`failover`), what a power loss may cost
 //! (`power_loss`), and switches of sites and the retention of backups (`sites`).
 

@@ -11,7 +11,7 @@ use cluster::raft::RaftConfig;
 use config::Config;
 use control::simulated::Surroundings;
 use control::{Addresses, Control};
-use durability::simulated::SimulatedLog;
+use durability::simulated::{SimulatedLog, SimulatedSaver};
 use node::{Limits, NodeConfig, Shared, Worker};
 use persistence::SyncPolicy;
 use persistence::sim::{Image, Replay, SimDisk};
@@ -19,8 +19,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use stdx::{Clock, Mono, NodeId, Random, Wall, planted};
+use stdx::{Clock, Epoch, Mono, NodeId, PartitionId, Random, Wall, planted};
 use store::eviction::Policy;
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -67,6 +68,8 @@ pub(crate) struct Machine {
     /// Processes started so far: the incarnation of the present one.
     starts: u64,
     pub(crate) process: Option<Process>,
+    /// Its `dir`, in a run with snapshots.
+    directory: Option<TempDir>,
     /// Reads that the replicas of its earlier processes have answered.
     earlier_replica_reads: u64,
     /// Why the workers of the process stand still, and since when by the simulation's time.
@@ -97,6 +100,7 @@ pub(crate) struct Process {
     pub(crate) turns: Vec<Option<Mono>>,
     /// Its data on disk, if it keeps any.
     pub(crate) log: Option<SimulatedLog>,
+    pub(crate) saver: Option<SimulatedSaver>,
     /// Workers that were stopped between looking at the clock and reading what had arrived.
     pub(crate) mid_turn: Vec<bool>,
     pub(crate) control: Control,
@@ -130,6 +134,10 @@ pub(crate) fn index_of(node: NodeId) -> usize {
     usize::try_from((node.0 - 1) % MACHINES_MAX).expect("few nodes")
 }
 
+fn new_directory() -> TempDir {
+    tempfile::tempdir().expect("a temporary directory")
+}
+
 impl Machine {
     pub(crate) fn new(index: usize, setup: &Setup, evicted: &Evicted, now: Mono) -> Machine {
         let clock = Clock::manual(Wall(1_700_000_000_000));
@@ -146,6 +154,7 @@ impl Machine {
             starts: 0,
             earlier_replica_reads: 0,
             process: None,
+            directory: setup.takes_snapshots.then(new_directory),
             standstill: None,
             is_control_starved: false,
             troubled_at: None,
@@ -227,6 +236,11 @@ impl Machine {
     /// The process ends, and perhaps the machine with it: then anything that was not durable may be lost.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         self.earlier_replica_reads = self.replica_reads();
+        if let Some(saver) =
+            self.process.take_if(|it| it.has_exited()).as_mut().and_then(|it| it.saver.take())
+        {
+            saver.finish().expect("simulated disks do not fail");
+        }
         self.process = None;
         self.standstill = None;
         self.raft_log.reset();
@@ -246,6 +260,7 @@ impl Machine {
     /// The disk is gone as well, and with it the id.
     pub(crate) fn wipe(&mut self) {
         (self.raft_log, self.disk) = (Arc::default(), SimDisk::default());
+        self.directory = self.directory.take().map(|_| new_directory());
         self.disks_lost += 1;
         if !planted("reuse-the-id-of-a-wiped-voter") {
             self.id = id(self.index, self.disks_lost);
@@ -269,15 +284,8 @@ impl Machine {
         if setup.has_small_parts {
             shared.set_part_bytes(2);
         }
-        self.disk_before = self.disk.copy();
-        let (log, recovered) = if setup.is_persistent {
-            let policy = if setup.syncs_every_second { SyncPolicy::EverySecond } else { SyncPolicy::Always };
-            let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0, policy);
-            let (log, recovered) = started.expect("a crash leaves nothing that cannot be read");
-            (Some(log), recovered)
-        } else {
-            (None, Vec::new())
-        };
+        let config = self.config(setup);
+        let (log, saver, recovered) = self.load(setup, &config, &shared);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         // Otherwise `select!` starts at a random branch, in openraft too, and one seed in thirty diverges.
         #[cfg(tokio_unstable)]
@@ -286,7 +294,7 @@ impl Machine {
         let exit = Arc::new(Notify::new());
         let incarnation = self.starts;
         let surroundings = Surroundings {
-            config: &self.config(setup),
+            config: &config,
             process: (self.id, incarnation),
             addresses: addresses_of(setup.site, self.index),
             recovered,
@@ -315,11 +323,32 @@ impl Machine {
             turns: vec![None; setup.workers],
             mid_turn: vec![false; setup.workers],
             log,
+            saver,
             control,
             began: (runtime.block_on(async { Instant::now() }), local),
             runtime,
             exited,
         });
+    }
+
+    /// Loads the disk into a new process. Returns what keeps its data from then on, and the complete partitions.
+    fn load(
+        &mut self,
+        setup: &Setup,
+        config: &Config,
+        shared: &Arc<Shared>,
+    ) -> (Option<SimulatedLog>, Option<SimulatedSaver>, Vec<(PartitionId, Epoch)>) {
+        const READABLE: &str = "a crash leaves nothing that cannot be read";
+        let last_map = cluster::raft::last_map(&*self.raft_log).expect(READABLE);
+        shared.follow_settings(&last_map);
+        self.disk_before = self.disk.copy();
+        let policy = if setup.syncs_every_second { SyncPolicy::EverySecond } else { SyncPolicy::Always };
+        let start_log =
+            || SimulatedLog::start(Arc::new(self.disk.clone()), shared, self.id.0, policy).expect(READABLE);
+        let (mut log, from_log) = setup.is_persistent.then(start_log).unzip();
+        let start_saver = || SimulatedSaver::start(config, shared, log.as_mut(), &last_map).expect(READABLE);
+        let (saver, from_snapshot) = setup.takes_snapshots.then(start_saver).unzip();
+        (log, saver, from_log.or(from_snapshot).unwrap_or_default())
     }
 
     /// The node's configuration. The seed chooses the range of its election timeouts.
@@ -343,6 +372,11 @@ impl Machine {
         ];
         if setup.is_persistent {
             flags.push(("appendonly", "yes"));
+        }
+        if let Some(directory) = &self.directory {
+            // A save is so slow that faults meet it, and one thread loads it.
+            flags.extend([("save", "3 1"), ("save-bytes-per-second", "2mb"), ("io-threads", "1")]);
+            flags.push(("dir", directory.path().to_str().expect("a plain name")));
         }
         if setup.is_unattended {
             flags.push(("bootstrap-expect", &expected));

@@ -27,6 +27,7 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
         documents: Some(documents),
         is_persistent: has("log"),
         syncs_every_second: value("log") == "everysec",
+        takes_snapshots: has("snapshots"),
         waits_for_replicas: value("acks") == "insync",
         copies: value("copies").parse().expect("a number"),
         workers: value("workers").parse().expect("a number"),

@@ -122,7 +122,7 @@ fn phases(world: &mut World) -> Result<(), String> {
     world.repair_all();
     world.start_missing(usize::MAX);
     heal(world)?;
-    if world.setup.is_persistent {
+    if world.setup.is_persistent || world.setup.takes_snapshots {
         world.outage(&backups)?;
         heal(world)?;
     }

@@ -37,6 +37,8 @@ pub struct Setup {
     pub is_persistent: bool,
     /// `appendfsync everysec` in place of `always`.
     pub syncs_every_second: bool,
+    /// Nodes have a save point.
+    pub takes_snapshots: bool,
     /// `acks insync` in place of `primary`.
     pub waits_for_replicas: bool,
     /// If set, nodes have a memory limit, and this policy.
@@ -111,6 +113,7 @@ impl Setup {
             piece_bytes: (more >> 32).is_multiple_of(4).then_some(8),
             compression: if (more >> 8).is_multiple_of(2) { Compression::Always } else { Compression::No },
             syncs_every_second: false,
+            takes_snapshots: false,
             waits_for_replicas: true,
             eviction: None,
             documents: None,

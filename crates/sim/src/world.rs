@@ -354,7 +354,7 @@ impl World {
         for worker in 0..workers {
             self.plan(self.now, Event::Turn { place: Place { node, worker, incarnation }, is_call: true });
         }
-        if self.setup.is_persistent {
+        if self.setup.is_persistent || self.setup.takes_snapshots {
             self.plan(self.now, Event::Sync { node, incarnation });
         }
     }
@@ -368,6 +368,9 @@ impl World {
         }
         if let Some(log) = machine.awake().and_then(|process| process.log.as_mut()) {
             log.turn().expect("simulated disks do not fail here");
+        }
+        if let Some(saver) = machine.awake().and_then(|process| process.saver.as_mut()) {
+            saver.turn();
         }
         self.call_workers(node);
         let longest = if self.random.chance(SYNCS_SLOW) { SYNC_SLOW_MAX } else { SYNC_MAX };

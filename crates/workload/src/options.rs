@@ -12,6 +12,7 @@ pub const OPTIONS: &[(&str, &[&str])] = &[
     ("store", &["no", "no", "evicting", "together", "noeviction"]),
     ("indexes", &["no", "yes"]),
     ("log", &["no", "no", "everysec", "always"]),
+    ("snapshots", &["no", "yes"]),
     ("acks", &["insync", "insync", "insync", "insync", "primary"]),
     ("copies", &["2", "2", "3"]),
     ("workers", &["1", "2"]),

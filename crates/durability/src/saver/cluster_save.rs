@@ -144,6 +144,6 @@ fn follow<T>(
         } else if now.since(served_at) > QUORUM_PATIENCE {
             return Err(SaveFailure::NoQuorum);
         }
-        std::thread::sleep(CLUSTER_PERIOD);
+        saver.wait(&mut saver.desk.lock(), CLUSTER_PERIOD);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::AnyError;
 use crate::shutdown::Shutdown;
-use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy};
+use cluster::ClusterMap;
 use config::Config;
 use durability::Persistence;
 use std::net::TcpListener;
@@ -22,7 +22,7 @@ pub(super) struct LoadingPage<'a> {
 }
 
 impl LoadingPage<'_> {
-    /// Calls [`load`], and shows its progress if there is any data.
+    /// Loads what is on the disk, and shows the progress if there is any data.
     pub(super) fn load_own_data(
         &self,
         config: &Config,
@@ -31,7 +31,7 @@ impl LoadingPage<'_> {
         me: NodeId,
     ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
         let progress = Arc::clone(persistence);
-        let load = || load(persistence, last_map, me);
+        let load = || persistence.start_as(me, last_map);
         if durability::has_data(config) { self.during(move || progress.loaded_bytes(), load) } else { load() }
     }
 
@@ -50,26 +50,6 @@ impl LoadingPage<'_> {
         }
         loaded
     }
-}
-
-/// Loads what is on the disk. Returns the partitions that may continue here if no other node has them.
-fn load(
-    persistence: &Arc<Persistence>,
-    last_map: &ClusterMap,
-    me: NodeId,
-) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
-    let is_only_here = |partition| match last_map.assignment(partition) {
-        Some(assignment) => assignment.in_sync == [me],
-        None => !last_map.is_bootstrapped(),
-    };
-    let loaded = persistence.start(&is_only_here, last_map)?;
-    // An old snapshot must not displace a replica that is merely out of reach. The leader turns to it once
-    // no in-sync copy is left.
-    let is_older_copy = persistence.is_behind()
-        && !last_map.is_sole_member(me)
-        && (last_map.feature_level() >= FeatureLevel::V0_3
-            || last_map.last_copy_policy_of(me) != LastCopyPolicy::Empty);
-    Ok(if is_older_copy { Vec::new() } else { loaded })
 }
 
 /// Writes the final snapshot if one is due. Memory may hold the only copy, so a failure is retried until

@@ -2,7 +2,7 @@
 //!
 //! All nodes are stopped in a random order, or killed at once. Then one disk is lost, damaged, cut short or
 //! replaced by an older copy of itself, and all nodes start together. Every partition had two copies, so no
-//! acknowledged write may be lost.
+//! acknowledged write may be lost. Nodes that have only snapshots are stopped, and their disks stay sound.
 
 use crate::Setup;
 use crate::machine::Machine;
@@ -69,6 +69,7 @@ impl Outage {
         use {Ending::*, Harm::*};
         let random = &mut Random::seeded(!setup.seed);
         let ending = pick(&[OneByOne, AtOnce, Overlapping, Killed], random);
+        let ending = if matches!(ending, Killed) && !setup.is_persistent { AtOnce } else { ending };
         let harm = pick(&[Lost, Damaged, Cut, SegmentsMissing, Old], random);
         let order = shuffled(setup.nodes, random);
         // The last to stop has the most to lose.
@@ -121,6 +122,7 @@ impl World {
         let machine = &mut self.machines[victim];
         let has_last_copy = self.invariants.newest.iter().any(|(_, held)| held.in_sync == [machine.id]);
         match (harm, backup) {
+            _ if !self.setup.is_persistent => {}
             // The nodes that stopped last had no room for second copies.
             _ if has_last_copy && self.setup.eviction.is_some() => {}
             (Harm::Old, Some(backup)) => backup.restore(machine),

@@ -27,6 +27,9 @@ pub(super) fn configure(nodes: cluster::Options, options: &Options, seed: u64) -
         flags.extend([("--appendonly", "yes"), ("--appendfsync", options.value("log"))]);
         flags.push(("--auto-aof-rewrite-min-size", REWRITE_MIN_SIZE));
     }
+    if options.has("snapshots") {
+        flags.push(("--save", "5 1"));
+    }
     if options.has("strict-pipelines") {
         flags.push(("--pipeline-order", "strict"));
     }
