@@ -1,6 +1,6 @@
 //! The correlation id of an HTTP request, in the logs of real processes.
 
-#[path = "quorum/process.rs"]
+#[path = "support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 #[allow(dead_code, reason = "this test speaks HTTP")]

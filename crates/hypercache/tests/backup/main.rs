@@ -2,7 +2,7 @@
 
 mod contents;
 mod failures;
-#[path = "../quorum/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod s3;

@@ -3,7 +3,7 @@
 mod cluster_saves;
 mod dialect;
 mod limits;
-#[path = "../quorum/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod redis_files;

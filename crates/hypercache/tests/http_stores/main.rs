@@ -6,7 +6,7 @@ mod access;
 mod client;
 mod conditions;
 mod keys;
-#[path = "../quorum/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 #[path = "../support/mod.rs"]

@@ -1,6 +1,6 @@
 //! `hypercache import` from mock primaries into a real node. The servers in their names wrote the RDB files.
 
-#[path = "../quorum/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod scan;

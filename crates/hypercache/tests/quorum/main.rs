@@ -8,6 +8,7 @@ mod encrypted;
 mod long_scripts;
 mod open_files;
 mod outage;
+#[path = "../support/process.rs"]
 mod process;
 mod recover;
 mod settings;

@@ -1,7 +1,7 @@
 //! Upstash's REST protocol, and the sessions under it, against real processes.
 
 mod access;
-#[path = "../quorum/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod requests;
