@@ -1,8 +1,12 @@
 //! RESP and HTTP over TLS: a real process, with certificates that `openssl` makes.
 
+#[path = "support/process.rs"]
+#[allow(dead_code, reason = "shared with other tests")]
+mod process;
 #[allow(dead_code, reason = "this test speaks through TLS")]
 mod support;
 
+use process::Process;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -10,10 +14,10 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{Wait, free_ports, program, wait};
+use support::{Wait, free_ports, program};
 
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const NEW_KEY: &str = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
@@ -23,8 +27,7 @@ const LOOPS: [&str; 2] = ["--io-backend auto", "--io-backend epoll"];
 
 /// A node that answers over TLS only, and the directory of its certificates.
 struct Server {
-    dir: tempfile::TempDir,
-    child: Child,
+    process: Process,
     resp: u16,
     https: u16,
 }
@@ -32,21 +35,25 @@ struct Server {
 impl Server {
     /// `more`: arguments besides those for TLS.
     fn start(clients: &str, more: &str) -> Server {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut process = Process::unstarted(free_ports(), "server", "n", &[]);
+        let dir = &process.dir;
         let openssl = |arguments: &str| openssl(dir.path(), arguments);
         openssl(&format!("{NEW_KEY} -x509 -days 2 -subj /CN=authority -keyout ca.key -out ca.crt"));
         for name in ["node", "client"] {
             certify(dir.path(), name);
         }
         let [resp, https, _] = free_ports();
-        let [_, http, gossip] = free_ports();
         let arguments = format!(
-            "server --dir data --port 0 --tls-port {resp} --https-port {https} --http-port {http} --gossip-port {gossip} \
+            "--io-threads 2 --port 0 --tls-port {resp} --https-port {https} \
              --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt --tls-auth-clients {clients} {more}"
         );
-        let mut command = program();
-        command.current_dir(&dir).args(arguments.split(' ')).stdin(Stdio::null()).stderr(Stdio::null());
-        let server = Server { child: command.spawn().expect("the binary runs"), dir, resp, https };
+        arguments
+            .split(' ')
+            .collect::<Vec<_>>()
+            .chunks(2)
+            .for_each(|flag| process.set_flag(flag[0], flag[1]));
+        process.restart();
+        let server = Server { process, resp, https };
         let begun = Wait::begin();
         while server.ask(server.resp, true, b"SET begun yes\r\n", 5).is_none_or(|reply| reply != b"+OK\r\n") {
             assert!(begun.has_time_left(), "it does not begin to serve");
@@ -56,7 +63,7 @@ impl Server {
 
     /// A connection; handshakes happen with the first bytes.
     fn connect(&self, port: u16, has_certificate: bool) -> Option<StreamOwned<ClientConnection, TcpStream>> {
-        let file = |name: &str| self.dir.path().join(name);
+        let file = |name: &str| self.process.dir.path().join(name);
         let mut roots = RootCertStore::empty();
         roots
             .add(CertificateDer::from_pem_file(file("ca.crt")).expect("a certificate"))
@@ -86,14 +93,6 @@ impl Server {
         let mut reply = vec![0; len];
         stream.write_all(request).and_then(|()| stream.read_exact(&mut reply)).ok()?;
         Some(reply)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if self.child.kill().is_ok() {
-            wait(&mut self.child);
-        }
     }
 }
 
@@ -170,9 +169,9 @@ fn a_new_certificate_is_noticed() {
     old_client.write_all(b"PING\r\n").expect("the server reads");
     let old = certificate().expect("a connection");
     // What cannot be used changes nothing.
-    std::fs::write(server.dir.path().join("node.crt"), "rubbish").expect("a file");
+    std::fs::write(server.process.dir.path().join("node.crt"), "rubbish").expect("a file");
     assert_eq!(certificate(), Some(old.clone()));
-    certify(server.dir.path(), "node");
+    certify(server.process.dir.path(), "node");
     let changed = Wait::begin();
     while certificate().expect("a connection") == old {
         assert!(changed.has_time_left(), "the old certificate is still in use");
@@ -194,8 +193,8 @@ fn config_set_loads_a_key_that_could_not_be_read_before() {
     };
     let reload = || server.ask(server.resp, false, b"CONFIG SET tls-key-file node.key\r\n", 4);
     let old = certificate();
-    certify(server.dir.path(), "node");
-    let [key, away] = ["node.key", "away.key"].map(|name| server.dir.path().join(name));
+    certify(server.process.dir.path(), "node");
+    let [key, away] = ["node.key", "away.key"].map(|name| server.process.dir.path().join(name));
     std::fs::rename(&key, &away).expect("a file");
     assert_eq!(reload(), Some(b"-ERR".to_vec()));
     std::fs::rename(&away, &key).expect("a file");
@@ -208,15 +207,21 @@ fn config_set_loads_a_key_that_could_not_be_read_before() {
 fn import_uses_tls_to_source_and_target() {
     let (source, target) = (Server::start("yes", LOOPS[0]), Server::start("no", LOOPS[1]));
     assert_eq!(source.ask(source.resp, true, b"SET moved over\r\n", 5), Some(b"+OK\r\n".to_vec()));
-    let authorities = [&source, &target].map(|server| std::fs::read(server.dir.path().join("ca.crt")));
+    let authorities =
+        [&source, &target].map(|server| std::fs::read(server.process.dir.path().join("ca.crt")));
     let authorities = authorities.map(|file| file.expect("a certificate")).concat();
-    std::fs::write(source.dir.path().join("both.crt"), authorities).expect("a file");
+    std::fs::write(source.process.dir.path().join("both.crt"), authorities).expect("a file");
     let url = |server: &Server| format!("rediss://localhost:{}", server.resp);
     let import = |trusted: &str| {
         let (from, to) = (url(&source), url(&target));
         let words = ["import", &from, "--scan", "--flush", "--to", &to, "--cacert", trusted];
         let identity = ["--cert", "client.crt", "--key", "client.key"];
-        program().current_dir(&source.dir).args(words).args(identity).output().expect("the binary runs")
+        program()
+            .current_dir(&source.process.dir)
+            .args(words)
+            .args(identity)
+            .output()
+            .expect("the binary runs")
     };
     let stderr = String::from_utf8_lossy(&import("ca.crt").stderr).into_owned();
     assert!(stderr.contains("invalid peer certificate"), "{stderr}");
@@ -332,8 +337,11 @@ fn backup_and_restore_speak_tls() {
                 "{words} rediss://localhost:{} --cacert ca.crt --cert client.crt --key client.key",
                 server.resp
             );
-            let output =
-                program().current_dir(&server.dir).args(words.split(' ')).output().expect("the binary runs");
+            let output = program()
+                .current_dir(&server.process.dir)
+                .args(words.split(' '))
+                .output()
+                .expect("the binary runs");
             assert!(output.status.success(), "{output:?}");
         };
         check(b"SETRANGE long 4999999 x\r\n", b":5000000\r\n");

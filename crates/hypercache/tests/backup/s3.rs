@@ -73,7 +73,7 @@ fn begin_schedule(node: &Process) {
 
 /// A node whose backup has two parts.
 fn filled() -> Process {
-    let node = cluster(1, &["--compression", "no"]).remove(0);
+    let node = cluster(1, &[]).remove(0);
     node.client().check(&[("SETRANGE large 8999999 x", "9000000")]);
     node
 }

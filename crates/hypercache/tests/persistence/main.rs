@@ -3,6 +3,9 @@
 mod memory;
 mod node;
 mod old_cluster;
+#[path = "../support/process.rs"]
+#[allow(dead_code, reason = "shared with other tests")]
+mod process;
 mod stores;
 #[path = "../support/mod.rs"]
 mod support;
@@ -91,7 +94,7 @@ const KEYS: u64 = 100 + 8 + 14;
 fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
     let mut node = Node::start("always");
     write_everything(&mut node.client());
-    node.kill();
+    node.process.kill();
     node.restart();
     check_everything(&mut node.client());
     assert_eq!((node.info("loading"), node.info("aof_enabled")), ("0".to_owned(), "1".to_owned()));
@@ -110,8 +113,8 @@ fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
         ("PEXPIREAT late 4000000000789", "1"),
     ]);
     node.client().check(&[("SELECT 15", "OK"), ("MSET here v moved v", "OK"), ("FLUSHDB", "OK")]);
-    node.kill();
-    let (code, said) = check_directory(node.path(), None);
+    node.process.kill();
+    let (code, said) = check_directory(&node.path(), None);
     assert!(code == Some(0) && said.contains("snapshot-") && said.ends_with("\nsound\n"), "{code:?} {said}");
     for _ in 0..2 {
         node.restart();
@@ -161,7 +164,7 @@ fn a_cancelled_save_loses_nothing_and_is_no_failure() {
     node.client().check(&[("BGSAVE CANCEL", "Background saving cancelled")]);
     node.wait_for("rdb_bgsave_in_progress", "0");
     assert_eq!([node.info("rdb_saves"), node.info("rdb_last_bgsave_status")], ["0", "ok"]);
-    node.kill();
+    node.process.kill();
     node.restart();
     node.client().check(&[("STRLEN large", "30000001")]);
 }
@@ -183,8 +186,8 @@ fn acknowledged_writes_survive_a_kill() {
             .collect();
         node.client().check(&[("BGSAVE", "Background saving started")]);
         std::thread::sleep(Duration::from_millis(200 + 100 * round));
-        node.kill();
-        let (code, said) = check_directory(node.path(), None);
+        node.process.kill();
+        let (code, said) = check_directory(&node.path(), None);
         assert_eq!(code, Some(0), "{said}");
         node.restart();
         for writer in writers {
@@ -252,8 +255,8 @@ fn sentence<'a>(text: &'a str, file: &str, end: &str) -> &'a str {
 
 #[test]
 fn a_damaged_log_is_refused_reported_and_salvaged() {
-    let (node, at) = node_with_ten_together();
-    let sound = check_directory(node.path(), None);
+    let (mut node, at) = node_with_ten_together();
+    let sound = check_directory(&node.path(), None);
     assert!(sound.0 == Some(0) && sound.1.contains("partitions that can be recovered: 256, whole: 256\n"));
     flip(&node.last_segment(), at);
 
@@ -269,11 +272,11 @@ fn a_damaged_log_is_refused_reported_and_salvaged() {
     );
 
     let file = node.path().join("rescued.resp");
-    let (code, said) = check_directory(node.path(), Some(&file));
+    let (code, said) = check_directory(&node.path(), Some(&file));
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("55 keys are in "), "{said}");
     assert!(said.contains("5 keys as before the damage, 5 records from there on are missing"), "{said}");
-    let (code, again) = check_directory(node.path(), Some(&file));
+    let (code, again) = check_directory(&node.path(), Some(&file));
     assert!(code == Some(2) && again.contains("nothing is extracted"), "what is there stays: {again}");
 
     let fresh = Node::start("no");
@@ -294,7 +297,7 @@ fn the_last_node_of_a_cluster_refuses_a_damaged_log() {
     let wait = Wait::begin();
     let mut client = node.client();
     while client.ask(&["SET", TOGETHER, "v"]) != "OK" || client.ask(&["WAIT", "1", "100"]) != "1" {
-        assert!(wait.has_time_left(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.process.log());
     }
     other.leave();
     client.check(&[(&format!("SET {TOGETHER}:last 0123456789"), "OK")]);
@@ -317,9 +320,9 @@ fn extracted_commands_recreate_all_data() {
     write_everything(&mut node.client());
     node.client().check(&[("BGSAVE", "Background saving started")]);
     node.wait_for("aof_rewrites", "1");
-    node.kill();
+    node.process.kill();
     let file = node.path().join("all.resp");
-    let (code, said) = check_directory(node.path(), Some(&file));
+    let (code, said) = check_directory(&node.path(), Some(&file));
     assert!(code == Some(0) && said.contains(&format!("{KEYS} keys are in ")), "{code:?} {said}");
     let fresh = Node::start("no");
     let mut client = fresh.client();
@@ -329,17 +332,17 @@ fn extracted_commands_recreate_all_data() {
 
 #[test]
 fn damage_to_an_unknown_partition_is_reported_once() {
-    let (node, at) = node_with_ten_together();
+    let (mut node, at) = node_with_ten_together();
     // Its header is before the database, the key and the lengths.
     flip(&node.last_segment(), at - TOGETHER.len() - 6 - 10);
     let refusal = node.refusal();
-    let (code, said) = check_directory(node.path(), None);
+    let (code, said) = check_directory(&node.path(), None);
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("partitions that cannot be recovered: 256 (0-255)\n"), "{said}");
     let end = "(any partition)";
     assert_eq!(sentence(&said, SEGMENT, end), sentence(&refusal, SEGMENT, end));
     assert_eq!(said.matches(" is damaged at offset ").count(), 1, "{said}");
-    let (_, said) = check_directory(node.path(), Some(&node.path().join("rescued.resp")));
+    let (_, said) = check_directory(&node.path(), Some(&node.path().join("rescued.resp")));
     assert!(said.contains("\n5 keys are in "), "nothing else stands before the damage: {said}");
 }
 
@@ -355,7 +358,7 @@ fn a_damaged_snapshot_is_refused_reported_and_salvaged() {
     flip(&snapshot, bytes.windows(8).position(|window| window == b"together").expect("it was saved"));
     let refusal = node.refusal();
     let file = node.path().join("rescued.resp");
-    let (code, said) = check_directory(node.path(), Some(&file));
+    let (code, said) = check_directory(&node.path(), Some(&file));
     assert_eq!(code, Some(1), "{said}");
     assert_eq!(
         sentence(&said, SNAPSHOT, ")"),
@@ -366,7 +369,7 @@ fn a_damaged_snapshot_is_refused_reported_and_salvaged() {
     // Without its last frame the snapshot has no table; what it holds is still found.
     std::fs::write(&snapshot, &bytes[..bytes.len() - 10]).expect("writable");
     std::fs::remove_file(&file).expect("it was written");
-    let (code, said) = check_directory(node.path(), Some(&file));
+    let (code, said) = check_directory(&node.path(), Some(&file));
     assert!(code == Some(1) && said.contains("\n60 keys are in "), "{code:?} {said}");
 }
 
@@ -381,15 +384,15 @@ fn a_torn_tail_is_truncated_with_a_warning() {
     let tear: [fn(&mut Vec<u8>); 2] = [|bytes| bytes.extend(b"rubbish"), cut];
     for (round, tear) in tear.into_iter().enumerate() {
         node.client().check(&[(&format!("SET round:{round} v"), "OK")]);
-        node.kill();
+        node.process.kill();
         let segment = node.last_segment();
         let mut bytes = std::fs::read(&segment).expect("readable");
         tear(&mut bytes);
         std::fs::write(&segment, bytes).expect("writable");
-        let (code, said) = check_directory(node.path(), None);
+        let (code, said) = check_directory(&node.path(), None);
         assert!(code == Some(0) && said.contains("torn log tail will be truncated"), "{code:?} {said}");
         node.restart();
-        assert!(node.log().contains("truncated a torn log tail"), "{}", node.log());
+        assert!(node.process.log().contains("truncated a torn log tail"), "{}", node.process.log());
         assert_eq!(node.client().ask(&["GET", "round:0"]), "v");
     }
 }
@@ -399,7 +402,9 @@ fn a_log_is_not_forgotten_by_a_start_without_one() {
     let mut node = Node::start("always");
     node.client().check(&[("SET k v", "OK")]);
     node.shut_down();
-    let refusal = node.refusal_without_log();
+    node.process.set_flag("--appendonly", "no");
+    let refusal = node.refusal();
+    node.process.set_flag("--appendonly", "yes");
     assert!(refusal.contains("start with appendonly yes, or move that directory away"), "{refusal}");
     node.restart();
     node.client().check(&[("GET k", "v")]);
@@ -410,14 +415,14 @@ fn a_log_is_not_forgotten_by_a_start_with_another_directory() {
     let mut node = Node::start("always");
     node.client().check(&[("SET k v", "OK")]);
     node.shut_down();
-    node.flags = &["--appenddirname", "other"];
+    node.process.set_flag("--appenddirname", "other");
     let refusal = node.refusal();
     assert!(refusal.contains("restore it, or point appenddirname at it"), "{refusal}");
-    node.flags = &[];
+    node.process.set_flag("--appenddirname", "appendonlydir");
     let log = node.log_path();
     let aside = node.path().join("aside");
     std::fs::rename(&log, &aside).expect("its own directory");
-    assert!(node.refusal().contains("restore it"), "{}", node.log());
+    assert!(node.refusal().contains("restore it"), "{}", node.process.log());
     drop(std::fs::remove_dir_all(&log));
     std::fs::rename(&aside, &log).expect("its own directory");
     node.restart();
@@ -428,7 +433,7 @@ fn a_log_is_not_forgotten_by_a_start_with_another_directory() {
 fn a_copy_of_a_running_node_does_not_take_its_place() {
     let node = Node::start("always");
     node.client().check(&[("SET k v", "OK")]);
-    let refusal = node.refusal_of_copy();
+    let refusal = Node::from_copy(node.process.dir.path(), "data", support::free_ports(), None).refusal();
     assert!(refusal.contains("this directory was copied from"), "{refusal}");
     node.client().check(&[("SET k w", "OK"), ("GET k", "w")]);
 }
@@ -467,7 +472,7 @@ fn function_libraries_are_restored_from_the_raft_log() {
     let mut node = Node::start("no");
     let code = "#!lua name=l\nredis.register_function('double', function(k, v) return v[1] * 2 end)";
     assert_eq!(node.client().ask(&["FUNCTION", "LOAD", code]), "l");
-    node.kill();
+    node.process.kill();
     node.restart();
     node.client().check(&[("FCALL double 0 21", "42"), ("FUNCTION DELETE l", "OK")]);
     node.shut_down();
@@ -498,8 +503,8 @@ fn reset_users_ends_a_lockout() {
     let mut node = Node::start("no");
     node.client().check(&[("ACL SETUSER default off", "OK")]);
     assert!(node.client().ask(&["GET", "k"]).starts_with("-NOAUTH"));
-    node.kill();
-    node.flags = &["--reset-users", "yes"];
+    node.process.kill();
+    node.process.set_flag("--reset-users", "yes");
     node.restart();
     node.client().check(&[("CONFIG SET requirepass x", "OK")]);
     assert!(node.client().ask(&["GET", "k"]).starts_with("-NOAUTH"));

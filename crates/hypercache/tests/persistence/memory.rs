@@ -61,8 +61,9 @@ fn keys_that_are_older_than_the_policy_are_evicted() {
 fn a_burst_of_writes_waits_for_the_log_and_evicts_nothing() {
     for appendfsync in ["everysec", "always"] {
         let mut node = Node::start(appendfsync);
-        node.kill();
-        node.flags = &["--maxmemory", "48mb", "--maxmemory-policy", "allkeys-lru"];
+        node.process.kill();
+        node.process.set_flag("--maxmemory", "48mb");
+        node.process.set_flag("--maxmemory-policy", "allkeys-lru");
         node.restart();
         let mut client = node.client();
         let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{}\r\n", "v".repeat(100_000));
@@ -157,8 +158,8 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
     }
     let mut disabled = Node::without_log();
     let usual = Node::without_log();
-    disabled.kill();
-    disabled.flags = &["--disable-thp", "yes"];
+    disabled.process.kill();
+    disabled.process.set_flag("--disable-thp", "yes");
     disabled.restart();
     // The one that is to make none has longer for it.
     for node in [&disabled, &usual] {
@@ -183,8 +184,8 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
 #[test]
 fn the_use_of_keys_survives_a_clean_restart() {
     for (mut node, stop) in [(Node::start("everysec"), "PING"), (Node::without_log(), "SAVE")] {
-        node.kill();
-        node.flags = &["--maxmemory-policy", "allkeys-lfu"];
+        node.process.kill();
+        node.process.set_flag("--maxmemory-policy", "allkeys-lfu");
         node.restart();
         let mut client = node.client();
         client.ask(&["SET", "k", "v"]);

@@ -1,22 +1,15 @@
 //! A node as a process of its own, and the other commands of the program.
 
-use crate::support::{Client, Wait, free_ports, program, wait};
-use std::fs::File;
+use crate::process::{Process, copy_directory, wait_until};
+use crate::support::{Client, Wait, free_ports, program};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::Output;
 
-/// A directory and ports, with a process or without.
+/// A server whose files a test examines.
 pub(crate) struct Node {
-    dir: tempfile::TempDir,
-    name: String,
-    ports: [u16; 3],
+    pub(crate) process: Process,
     /// Without one it keeps no log.
     appendfsync: Option<&'static str>,
-    /// Gossip port of a member of its cluster.
-    join: Option<u16>,
-    /// More flags for the next start.
-    pub(crate) flags: &'static [&'static str],
-    child: Option<Child>,
 }
 
 impl Node {
@@ -32,30 +25,39 @@ impl Node {
 
     /// A running node that joins the cluster of `other`.
     pub(crate) fn join(other: &Node) -> Node {
-        Node::start_in(other.appendfsync, Some(other.ports[2]))
+        Node::start_in(other.appendfsync, Some(other.process.ports[2]))
     }
 
     fn start_in(appendfsync: Option<&'static str>, join: Option<u16>) -> Node {
-        let dir = tempfile::tempdir().expect("a temporary directory");
         let ports = free_ports();
-        let name = format!("node-{}", ports[0]);
-        let mut node = Node { dir, name, ports, appendfsync, join, flags: &[], child: None };
+        let mut node = Node::unstarted(&format!("node-{}", ports[0]), ports, appendfsync, join);
         node.restart();
         node
     }
 
+    fn unstarted(name: &str, ports: [u16; 3], appendfsync: Option<&'static str>, join: Option<u16>) -> Node {
+        let flags = [
+            "--appendonly",
+            appendfsync.map_or("no", |_| "yes"),
+            "--appendfsync",
+            appendfsync.unwrap_or("no"),
+        ];
+        let mut process = Process::unstarted(ports, "server", name, &flags);
+        join.into_iter().for_each(|port| process.join_at(port));
+        Node { process, appendfsync }
+    }
+
     /// A node that is not started yet, with a copy of the directory `name` in `parent`.
     pub(crate) fn from_copy(parent: &Path, name: &str, ports: [u16; 3], join: Option<u16>) -> Node {
-        let dir = copy_of(&parent.join(name));
-        Node { dir, name: name.to_owned(), ports, appendfsync: Some("always"), join, flags: &[], child: None }
+        let node = Node::unstarted(name, ports, Some("always"), join);
+        copy_directory(&parent.join(name), &node.path());
+        node
     }
 
     /// Has the node hand over what it holds and end.
     pub(crate) fn leave(mut self) {
-        let http = format!("127.0.0.1:{}", self.ports[1]);
-        let said = program().args(["cluster", "leave", "--http", &http]).output().expect("the binary runs");
-        assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-        wait(&mut self.child.take().expect("it runs"));
+        self.process.command(&["cluster", "leave"]);
+        self.process.exits(0);
     }
 
     /// Starts the process and waits until it serves.
@@ -64,88 +66,42 @@ impl Node {
         self.await_serving();
     }
 
-    /// Starts the process.
+    /// Starts the process, with an empty log.
     pub(crate) fn launch(&mut self) {
-        let appendonly = if self.appendfsync.is_some() { "yes" } else { "no" };
-        self.child = Some(self.spawn(self.path(), self.ports, appendonly));
+        self.process.file("stderr", "");
+        self.process.restart();
     }
 
     /// Waits until the process serves.
     pub(crate) fn await_serving(&mut self) {
-        let wait = Wait::begin();
-        while self.try_client().is_none_or(|mut client| client.ask(&["GET", "nothing"]) != "(nil)") {
-            let ended = self.child.as_mut().expect("it runs").try_wait().expect("a child of ours");
-            assert!(ended.is_none() && wait.has_time_left(), "it does not serve: {}", self.log());
-        }
+        wait_until(&self.process, |it| {
+            Client::connect(it.ports[0]).is_some_and(|mut client| client.ask(&["GET", "nothing"]) == "(nil)")
+        });
     }
 
     /// Starts the process, which is expected to refuse; returns its log.
-    pub(crate) fn refusal(&self) -> String {
-        self.refusal_of(self.ports, "yes")
+    pub(crate) fn refusal(&mut self) -> String {
+        self.launch();
+        self.process.exits(1);
+        self.process.log()
     }
 
     /// The refusal of a second process with the same directory.
     pub(crate) fn refusal_of_another(&self) -> String {
-        self.refusal_of(free_ports(), "yes")
-    }
-
-    /// The refusal of a process with other ports and a copy of the directory.
-    pub(crate) fn refusal_of_copy(&self) -> String {
-        let dir = copy_of(self.path());
-        let copy = Node { dir, name: "copy".to_owned(), ports: free_ports(), child: None, ..*self };
-        copy.refusal()
-    }
-
-    /// The refusal of a process that is to keep no log.
-    pub(crate) fn refusal_without_log(&self) -> String {
-        self.refusal_of(self.ports, "no")
-    }
-
-    fn refusal_of(&self, ports: [u16; 3], appendonly: &str) -> String {
-        let log = tempfile::tempdir().expect("a temporary directory");
-        let status = wait(&mut self.spawn(log.path(), ports, appendonly));
-        let said = log_in(log.path());
-        assert_eq!(status.code(), Some(1), "{said}");
-        said
-    }
-
-    fn spawn(&self, log_dir: &Path, [resp, http, gossip]: [u16; 3], appendonly: &str) -> Child {
-        let mut command = program();
-        let flags = ["--appendonly", appendonly, "--io-threads", "1", "--node-id", &self.name];
-        command.arg("server").args(flags).args(["--appendfsync", self.appendfsync.unwrap_or("no")]);
-        command.arg("--dir").arg(self.path()).args(self.flags);
-        if let Some(port) = self.join {
-            command.arg("--join").arg(format!("127.0.0.1:{port}"));
-        }
-        for (name, port) in [("--port", resp), ("--http-port", http), ("--gossip-port", gossip)] {
-            command.arg(name).arg(port.to_string());
-        }
-        let log = File::create(log_dir.join("stderr")).expect("a writable directory");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().expect("the binary runs")
-    }
-
-    /// Ends the process as a crash does.
-    pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().expect("a child of ours");
-        wait(&mut child);
+        let mut other = Node::unstarted(&self.process.name, free_ports(), self.appendfsync, None);
+        other.process.set_flag("--dir", &self.path().to_string_lossy());
+        other.refusal()
     }
 
     /// Ends the process by the command.
     pub(crate) fn shut_down(&mut self) {
-        let mut client = self.client();
-        client.ask(&["SHUTDOWN"]);
-        let status = wait(&mut self.child.take().expect("it runs"));
-        assert!(status.success(), "{status}: {}", self.log());
+        self.client().ask(&["SHUTDOWN"]);
+        self.process.exits(0);
     }
 
     /// A new connection.
     pub(crate) fn client(&self) -> Client {
-        self.try_client().expect("the node listens")
-    }
-
-    fn try_client(&self) -> Option<Client> {
-        Client::connect(self.ports[0])
+        self.process.client()
     }
 
     /// A line of INFO.
@@ -168,14 +124,9 @@ impl Node {
         PathBuf::from(format!("/proc/{}", self.info("process_id")))
     }
 
-    /// The log of the last process.
-    pub(crate) fn log(&self) -> String {
-        log_in(self.path())
-    }
-
     /// The node's directory.
-    pub(crate) fn path(&self) -> &Path {
-        self.dir.path()
+    pub(crate) fn path(&self) -> PathBuf {
+        self.process.data_dir()
     }
 
     /// The directory of its log.
@@ -193,27 +144,6 @@ impl Node {
         names.sort();
         names.pop().expect("a segment")
     }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
-            let _ = child.kill();
-            wait(&mut child);
-        }
-    }
-}
-
-fn copy_of(source: &Path) -> tempfile::TempDir {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let copied = Command::new("cp").arg("-r").arg(source.join(".")).arg(dir.path()).status();
-    assert!(copied.expect("there is a cp").success());
-    dir
-}
-
-fn log_in(dir: &Path) -> String {
-    std::fs::read_to_string(dir.join("stderr")).unwrap_or_default()
 }
 
 /// Runs `hypercache check`: exit code, and what it prints.

@@ -56,7 +56,7 @@ fn node_of_level_8(fixture: &str) -> Node {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/persistence/fixtures/level-8");
     let ports = free_ports();
     let mut node = Node::from_copy(&fixtures.join(fixture), NAMES[0], ports, None);
-    assert_eq!(move_to_ports(node.path(), NAMES[0], &[ports]), FeatureLevel::V0_2);
+    assert_eq!(move_to_ports(&node.path(), NAMES[0], &[ports]), FeatureLevel::V0_2);
     node.restart();
     await_latest_level(ports[1]);
     node
@@ -99,7 +99,7 @@ fn a_stopped_cluster_of_level_1_starts_with_all_its_data() {
     let ports = NAMES.map(|_| free_ports());
     let mut nodes = [0, 1, 2].map(|at| {
         let node = Node::from_copy(&fixtures, NAMES[at], ports[at], (at > 0).then_some(ports[0][2]));
-        assert_eq!(move_to_ports(node.path(), NAMES[at], &ports), FeatureLevel::BASE);
+        assert_eq!(move_to_ports(&node.path(), NAMES[at], &ports), FeatureLevel::BASE);
         node
     });
     nodes.iter_mut().for_each(Node::launch);

@@ -21,8 +21,8 @@ fn the_keys_reach_no_file_and_are_gone_after_a_restart() {
         client.check(&[("STORE CREATE s DB 1 PERSIST no", "OK"), ("SET a 0", "OK")]);
         client.check(&[("SELECT 2", "OK"), ("SET a 2", "OK")]);
         client.check(&[("SELECT s", "OK"), (&write, "OK"), ("SAVE", "OK"), (&write, "OK")]);
-        node.kill();
-        assert!(!mentions_secret(node.path()));
+        node.process.kill();
+        assert!(!mentions_secret(&node.path()));
         node.restart();
         node.client().check(&[
             ("GET a", "0"),
@@ -40,11 +40,11 @@ fn persist_no_removes_the_keys_from_the_files() {
         let mut client = node.client();
         let write = format!("SET a {SECRET}");
         client.check(&[("STORE CREATE s", "OK"), ("SELECT s", "OK"), (&write, "OK"), ("SAVE", "OK")]);
-        assert!(mentions_secret(node.path()));
+        assert!(mentions_secret(&node.path()));
         client.check(&[("STORE SET s PERSIST no", "OK"), ("GET a", SECRET)]);
         node.wait_for("rdb_saves", "2");
-        node.kill();
-        assert!(!mentions_secret(node.path()));
+        node.process.kill();
+        assert!(!mentions_secret(&node.path()));
     }
 }
 
@@ -60,7 +60,7 @@ fn persist_yes_logs_the_store_as_it_is() {
         ("SET k v", "OK"),
     ]);
     client.check(&[("STORE SET s PERSIST yes", "OK"), ("RPUSH l c", "3")]);
-    node.kill();
+    node.process.kill();
     node.restart();
     node.client().check(&[
         ("SELECT s", "OK"),

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 /// Longest an HTTP request may take.
@@ -18,7 +18,8 @@ pub(crate) struct Process {
     words: Vec<String>,
     /// Variables for the next start, and for commands against it.
     pub(crate) environment: Vec<(&'static str, String)>,
-    dir: tempfile::TempDir,
+    /// Its working directory, with its log and its `dir`.
+    pub(crate) dir: tempfile::TempDir,
     /// For RESP, HTTP and gossip.
     pub(crate) ports: [u16; 3],
     child: Option<Child>,
@@ -38,6 +39,14 @@ impl Process {
         seed: Option<&Process>,
         flags: &[&str],
     ) -> Process {
+        let mut process = Process::unstarted(ports, subcommand, name, flags);
+        seed.iter().for_each(|seed| process.join_at(seed.ports[2]));
+        process.restart();
+        process
+    }
+
+    /// A member that [`Process::restart`] starts for the first time.
+    pub(crate) fn unstarted(ports: [u16; 3], subcommand: &str, name: &str, flags: &[&str]) -> Process {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut words: Vec<String> = vec![subcommand.to_owned()];
         words.extend(["--node-id", name].into_iter().chain(flags.iter().copied()).map(str::to_owned));
@@ -47,21 +56,25 @@ impl Process {
         let (http, gossip) = (ports[1].to_string(), ports[2].to_string());
         words.extend(["--http-port", &http, "--gossip-port", &gossip].map(str::to_owned));
         words.extend(["--dir".to_owned(), dir.path().join("data").display().to_string()]);
-        if let Some(seed) = seed {
-            words.extend(["--join".to_owned(), format!("127.0.0.1:{}", seed.ports[2])]);
-        }
-        let mut process =
-            Process { name: name.to_owned(), words, environment: Vec::new(), dir, ports, child: None };
-        process.restart();
-        process
+        Process { name: name.to_owned(), words, environment: Vec::new(), dir, ports, child: None }
+    }
+
+    /// From the next start on, it joins the member with this gossip port.
+    pub(crate) fn join_at(&mut self, port: u16) {
+        self.set_flag("--join", &format!("127.0.0.1:{port}"));
     }
 
     /// Starts the process again with the same command line.
     pub(crate) fn restart(&mut self) {
+        self.restart_by(program());
+    }
+
+    /// Like [`Process::restart`], by a command that takes the program's arguments.
+    pub(crate) fn restart_by(&mut self, mut command: Command) {
         let log = File::options().append(true).create(true).open(self.dir.path().join("stderr"));
         let log = log.expect("a writable directory");
-        let mut command = program();
         command
+            .current_dir(&self.dir)
             .args(&self.words)
             .envs(self.environment.clone())
             .stdin(Stdio::null())
@@ -70,10 +83,12 @@ impl Process {
         self.child = Some(command.spawn().expect("the binary runs"));
     }
 
-    /// Gives another value to a flag that it was started with, from the next start on.
+    /// Gives a flag this value, from the next start on.
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
-        let place = self.words.iter().position(|word| word == flag).expect("it was started with this flag");
-        self.words[place + 1] = value.to_owned();
+        match self.words.iter().position(|word| word == flag) {
+            Some(place) => self.words[place + 1] = value.to_owned(),
+            None => self.words.extend([flag, value].map(str::to_owned)),
+        }
     }
 
     /// Its `dir`.
@@ -176,7 +191,7 @@ impl Process {
 
     /// The log of all its processes.
     pub(crate) fn log(&self) -> String {
-        log_in(self.dir.path())
+        std::fs::read_to_string(self.dir.path().join("stderr")).unwrap_or_default()
     }
 
     /// Its Raft log, whose records are JSON.
@@ -206,10 +221,6 @@ pub(crate) fn copy_directory(from: &Path, to: &Path) {
             std::fs::copy(entry.path(), to.join(entry.file_name())).expect("a writable directory");
         }
     }
-}
-
-fn log_in(dir: &Path) -> String {
-    std::fs::read_to_string(dir.join("stderr")).unwrap_or_default()
 }
 
 /// Nodes with these names, all of which vote.
