@@ -234,10 +234,6 @@ impl Running {
         let mut words = words(&["--pdeathsig", "KILL", "taskset", "-c", processors]);
         words.extend(target.command_line(&ports, &dir, threads));
         words.extend_from_slice(more);
-        // The filler of a bench would shrink to nothing, and flatter its results.
-        if target.is_hypercache() && !more.iter().any(|flag| flag == "--compression") {
-            words.extend(["--compression", "no"].map(str::to_owned));
-        }
         let child = launch(&words, &dir)?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports[0]));
         let mut running = Running { address, protocol: target.protocol(), child, dir, words };

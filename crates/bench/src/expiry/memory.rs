@@ -127,7 +127,7 @@ fn load(address: SocketAddr, duration: Duration, seed: u64) -> Result<u64> {
     let mut connections = (0..CONNECTIONS)
         .map(|token| Ok((Connection::open(address, poll.registry(), token)?, 0)))
         .collect::<Result<Vec<(Connection, u64)>>>()?;
-    let mut commands = Commands { random: Random::seeded(seed), value: vec![b'v'; 1 << VALUE_BITS_MAX] };
+    let mut commands = Commands { random: Random::seeded(seed) };
     let began = Instant::now();
     let mut answered = 0;
     let mut buffer = vec![0; RECEIVE_BYTES];
@@ -161,7 +161,6 @@ fn load(address: SocketAddr, duration: Duration, seed: u64) -> Result<u64> {
 /// Chooses commands at random.
 struct Commands {
     random: Random,
-    value: Vec<u8>,
 }
 
 impl Commands {
@@ -183,7 +182,8 @@ impl Commands {
         }
         let bits = self.random.below(VALUE_BITS_MAX - VALUE_BITS_MIN) + VALUE_BITS_MIN;
         let bytes = (1 << bits) + self.random.below((1 << bits) + 1);
-        let value = self.value.get(..bytes as usize).unwrap_or(&self.value);
+        let value =
+            &harness::filler::bytes(self.random.next_u64(), (bytes as usize).min(1 << VALUE_BITS_MAX));
         if lot < GETS + SETS {
             return encode(&[b"SET", &key[..], value], out);
         }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn batches_are_of_all_kinds_and_sizes() {
-        let mut commands = Commands { random: Random::seeded(7), value: vec![b'v'; 1 << VALUE_BITS_MAX] };
+        let mut commands = Commands { random: Random::seeded(7) };
         let mut out = Vec::new();
         let lengths: Vec<u64> = (0..200).map(|_| commands.push_batch(&mut out)).collect();
         assert!(PIPELINES.iter().all(|length| lengths.contains(length)));

@@ -57,7 +57,6 @@ fn through_cluster(
         Options::nodes(1)
             .flag("--maxmemory-policy", policy)
             .flag("--maxmemory", &(DATA_BYTES * percent / 100 + OVERHEAD_BYTES).to_string())
-            .flag("--compression", "no")
     });
     let mut cluster = Cluster::formed(&settings.binary, &first)?;
     for options in others {

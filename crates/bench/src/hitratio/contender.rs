@@ -1,11 +1,12 @@
 //! Servers with a policy, and one measurement: a fresh server, its limit, the trace.
 
-use super::connection::{Answer, Connection};
+use super::connection::Connection;
 use super::figures::{Row, Unit};
 use super::limit::{Limit, counted, value_bytes};
 use super::replay::{Found, replay, window_for};
 use crate::trace::Request;
 use harness::Result;
+use harness::resp_client::Reply;
 use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::collections::HashSet;
 use std::time::Duration;
@@ -92,7 +93,7 @@ fn bytes_held(connection: &mut Connection, requests: &[Request]) -> Result<u64> 
         connection.send()?;
         for key in window {
             match connection.answer()? {
-                Answer::Integer(length) => bytes += length,
+                Reply::Integer(length) => bytes += u64::try_from(length)?,
                 other => return Err(format!("STRLEN of key {key}: {other:?}").into()),
             }
         }

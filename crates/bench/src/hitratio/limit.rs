@@ -4,8 +4,9 @@
 //! the same value size. That omits what only evictions create (remembered hashes), so the key count is
 //! sampled during the replay, and the limit is corrected whenever the count is off by more than 0.5%.
 
-use super::connection::{Answer, Connection, memory_figure};
+use super::connection::{Connection, memory_figure};
 use harness::Result;
+use harness::resp_client::Reply;
 use harness::servers::{Running, Target};
 use std::thread::sleep;
 use std::time::Duration;
@@ -73,7 +74,7 @@ impl Limit {
     /// Sets the limit on the server and waits until it takes effect.
     pub(super) fn apply(&self, connection: &mut Connection) -> Result<()> {
         match connection.ask(&["CONFIG", "SET", "maxmemory", &self.bytes.to_string()])? {
-            Answer::Done => {
+            Reply::Simple(_) => {
                 sleep(EFFECT_AFTER);
                 Ok(())
             }

@@ -7,10 +7,11 @@
 //! cache, which bounds its effect on eviction. With the SETs first, the server evicts for them before it
 //! buffers replies, so its buffers do not displace keys.
 
-use super::connection::{Answer, Connection};
+use super::connection::Connection;
 use super::limit::Limit;
 use crate::trace::Request;
 use harness::Result;
+use harness::resp_client::Reply;
 use std::ops::RangeInclusive;
 
 /// Requests of a window; it is a fiftieth of the cache between these.
@@ -55,7 +56,7 @@ pub(super) fn replay(
             expect_done(connection, &request)?;
         }
         for request in window {
-            if connection.answer()? == Answer::Missing {
+            if connection.answer()? == Reply::Nil {
                 missed.push(*request);
             }
         }
@@ -92,7 +93,7 @@ fn window_length(rest: &[Request], window_max: usize) -> usize {
 
 fn expect_done(connection: &mut Connection, request: &Request) -> Result<()> {
     match connection.answer()? {
-        Answer::Done => Ok(()),
+        Reply::Simple(_) => Ok(()),
         other => Err(format!("SET of key {}: {other:?}", request.key).into()),
     }
 }

@@ -63,13 +63,14 @@ fn shift(target: &Target) -> Result<Found> {
     let mut kept = 0;
     let mut refused = 0;
     for size in SIZES {
-        let value = "v".repeat(size);
         for _ in 0..STEPS_PER_SIZE {
             let began = Instant::now();
             for _ in 0..STEP_BYTES / size / BATCH {
                 let key = |place| format!("key:{:012}", in_use.len() * BATCH + place);
                 let mut batch = Vec::new();
-                (0..BATCH).for_each(|place| encode(&["SET", &key(place), &value], &mut batch));
+                let value = |place| harness::filler::bytes((in_use.len() * BATCH + place) as u64, size);
+                (0..BATCH)
+                    .for_each(|place| encode(&[b"SET", key(place).as_bytes(), &value(place)], &mut batch));
                 refused += write(&mut client, &batch, target)?;
                 in_use.push(key(0));
             }
