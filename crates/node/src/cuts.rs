@@ -191,7 +191,9 @@ impl Cuts {
         if report.followed_up_to > 0 {
             self.followed_up_to.store(report.followed_up_to, Relaxed);
         }
-        self.observe(report.wanted.max(report.closed));
+        // The last cut of a save is announced ahead of its time, so that all nodes know it before it begins.
+        let is_announced = report.is_saving && report.copied > 0;
+        self.observe(report.closed.max(if is_announced { report.copied } else { report.wanted }));
         let mut progress = self.progress.lock();
         progress.peers.entry(node).and_modify(|known| *known = report);
         self.choose_marks(&progress);

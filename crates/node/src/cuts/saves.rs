@@ -82,3 +82,19 @@ impl Cuts {
         self.choose_marks(&progress);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::testing::node;
+
+    #[test]
+    fn the_notice_of_a_cut_does_not_make_it_begin() {
+        let (first, second) = (node(1), node(2));
+        first.cuts.begin_common_save(1);
+        assert_eq!(first.cuts.reached_common_cut(), None);
+        let report = first.cuts.progress.lock().own;
+        second.cuts.take_report(first.me(), report, second.clock().mono());
+        assert_eq!(second.cuts.usage.data.clock.get() + NOTICE_CUTS, report.wanted);
+    }
+}
