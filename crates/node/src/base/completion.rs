@@ -124,6 +124,14 @@ mod tests {
     }
 
     #[test]
+    fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with(
+            "take-one-prepare-for-all",
+            a_transaction_needs_all_parts_of_one_attempt
+        ));
+    }
+
+    #[test]
     fn a_reply_that_is_too_long_never_makes_a_write_run_again() {
         let long = vec![0; REPLY_BYTES_MAX + 1];
         assert_eq!(Verdict::of(&[Completion::of_write(ID, &long)]), Verdict::Executed(IN_DOUBT));

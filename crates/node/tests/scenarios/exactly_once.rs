@@ -53,6 +53,13 @@ fn every_kind_of_request_gets_its_true_reply_and_runs_once() {
 }
 
 #[test]
+fn planted_bugs_are_caught() {
+    for bug in ["complete-without-replicas", "repeat-an-overtaken-read"] {
+        assert!(fails_with(bug, every_kind_of_request_gets_its_true_reply_and_runs_once), "{bug}");
+    }
+}
+
+#[test]
 fn a_script_that_runs_again_has_not_published() {
     for is_replicated in [true, false] {
         let mut cluster = settled();
