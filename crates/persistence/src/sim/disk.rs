@@ -189,7 +189,7 @@ impl Disk for SimDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(self.state().inodes.files().into_iter().map(|(name, _)| name).collect())
+        Ok(self.state().inodes.names())
     }
 
     fn sync_directory(&self) -> io::Result<()> {

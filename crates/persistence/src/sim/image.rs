@@ -58,6 +58,10 @@ impl Inodes {
         self.inodes.get(inode).map_or(&[], |inode| &inode.now)
     }
 
+    pub(super) fn names(&self) -> Vec<String> {
+        self.names.keys().cloned().collect()
+    }
+
     pub(super) fn files(&self) -> Vec<(String, Vec<u8>)> {
         self.names.iter().map(|(name, inode)| (name.clone(), self.contents(*inode).to_vec())).collect()
     }
