@@ -1,13 +1,13 @@
-//! Runs in which one node fails at a time, while clients that never retry work at another.
+//! The part of a run in which one node fails at a time, while clients that never retry work at another.
 //!
 //! They must see no error, and every write once. Afterwards no node may keep a completion record.
+//! `acks primary` promises nothing of the kind, so there only the cluster itself is checked.
 
 use std::time::Duration;
 
 use workload::{CommandLine, ExactlyOnce};
 
 use crate::run::is_settled;
-use crate::setup::{Report, Setup};
 use crate::world::World;
 
 const CLIENTS: usize = 9;
@@ -31,58 +31,37 @@ enum Failure {
 const KINDS: [Failure; 5] =
     [Failure::Kill, Failure::Hang, Failure::Stop, Failure::Isolate, Failure::BreakLinks];
 
-struct Run {
-    world: World,
+struct Run<'w> {
+    world: &'w mut World,
     workload: ExactlyOnce,
 }
 
-pub(crate) fn simulate(setup: Setup) -> Report {
-    let world = World::new(Setup {
-        forward_timeout: Duration::from_secs(5),
-        is_unattended: false,
-        crashes_in_raft: false,
-        has_slow_nodes: false,
-        ..setup
-    });
-    let began = world.now;
-    let mut run = Run { world, workload: ExactlyOnce::new(setup.seed) };
-    let failure = run.play().err();
+pub(crate) fn play(world: &mut World) -> Result<(), String> {
+    world.log_event("single failures begin");
+    let mut run = Run { workload: ExactlyOnce::new(world.setup.seed), world };
+    let outcome = run.play();
     let Run { world, workload } = run;
-    Report {
-        seed: setup.seed,
-        trace: world.trace.0,
-        simulated: world.now.since(began),
-        answered: workload.answered,
-        faults: world.faults,
-        crashes: world.crashes,
-        violations: workload
-            .violations
-            .into_iter()
-            .take(CLIENTS)
-            .chain(world.invariants.violations)
-            .chain(failure)
-            .collect(),
-        event_log: world.event_log,
-        ..Report::default()
+    world.clients.answered += workload.answered;
+    if world.setup.waits_for_replicas {
+        world.invariants.violations.extend(workload.violations.into_iter().take(CLIENTS));
     }
+    outcome
 }
 
-impl Run {
+impl Run<'_> {
     fn play(&mut self) -> Result<(), String> {
         let nodes = self.world.setup.nodes;
         self.heal()?;
         // The first node leads at first, so the clients are at the last.
-        for _ in 0..CLIENTS {
-            let connection = self.world.connect_to(nodes - 1).ok_or("the clients' node does not run")?;
-            self.world.loaders.push((connection, Vec::new()));
-        }
+        self.world.connect_loaders(std::iter::repeat_n(nodes - 1, CLIENTS))?;
         for _ in 0..FAILURES {
-            let before = self.draw(BURST);
+            let before = self.world.draw(BURST);
             self.work(before, true);
             let victim = self.world.random.below(nodes as u64 - 1) as usize;
             self.fail(victim)?;
             self.heal()?;
         }
+        self.world.multi_key.runs_documents = false;
         self.finish()?;
         let audit = self.workload.begin_audit(0);
         self.send(0, &audit);
@@ -113,7 +92,7 @@ impl Run {
             Failure::BreakLinks => (0..world.setup.nodes).for_each(|other| world.break_links(victim, other)),
         }
         self.work(BURST, true);
-        let lasts = self.draw(FAILURE_MAX);
+        let lasts = self.world.draw(FAILURE_MAX);
         self.work(lasts, false);
         self.work_until("a node does not stop", |world| {
             !matches!(failure, Failure::Stop) || world.machines[victim].process.is_none()
@@ -138,7 +117,7 @@ impl Run {
 
     fn work_until(&mut self, failure: &str, is_done: impl Fn(&mut World) -> bool) -> Result<(), String> {
         let deadline = self.world.now + PATIENCE;
-        while !is_done(&mut self.world) {
+        while !is_done(self.world) {
             if self.world.now > deadline {
                 return Err(failure.to_owned());
             }
@@ -188,21 +167,12 @@ impl Run {
 
     fn send(&mut self, client: usize, pipeline: &[CommandLine]) {
         let mut bytes = Vec::new();
-        let mut request = protocol::Reply::new(&mut bytes, protocol::Version::Resp2);
-        for command in pipeline {
-            request.array(command.len());
-            command.iter().for_each(|word| request.bulk(word.as_bytes()));
-        }
+        pipeline.iter().for_each(|command| protocol::encode_command(&mut bytes, command));
         if self.world.setup.traces {
             let lines: Vec<_> = pipeline.iter().map(|command| command.join(" ")).collect();
             self.world.log_event(&format!("client {client}: {}", lines.join(";")));
         }
-        let connection = &self.world.loaders[client].0;
-        self.world.deliver(connection.place, connection.key, bytes);
-    }
-
-    fn draw(&mut self, most: Duration) -> Duration {
-        Duration::from_nanos(self.world.random.below(most.as_nanos() as u64))
+        self.world.send_as_loader(client, bytes);
     }
 }
 
@@ -214,24 +184,24 @@ pub(crate) fn has_voters(world: &World) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Setup;
     use stdx::planted::fails_with;
 
     fn passes(seeds: std::ops::Range<u64>) {
         for seed in seeds {
-            assert_eq!(simulate(Setup::of_seed(seed, 4)).violations, [""; 0], "seed {seed}");
+            let mut world = World::new(Setup::for_one_part(seed, 4));
+            assert_eq!((play(&mut world), world.invariants.violations), (Ok(()), Vec::new()), "seed {seed}");
         }
     }
 
     #[test]
     fn no_client_notices_one_failure() {
-        passes(0..8);
+        passes(0..10);
     }
 
     #[test]
-    fn the_checker_finds_writes_that_are_lost_or_run_twice() {
-        // Each search begins at a seed that shows the bug, and goes on if a change has shifted that seed's run.
+    fn the_checker_finds_writes_that_run_twice() {
+        // Many runs meet this bug, so no seed has to be kept.
         assert!(fails_with("complete-without-replicas", || passes(0..200)));
-        assert!(fails_with("take-one-prepare-for-all", || passes(50..250)));
-        assert!(fails_with("repeat-an-overtaken-read", || passes(9..209)));
     }
 }

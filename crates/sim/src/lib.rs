@@ -17,6 +17,8 @@
 //! checkers. One run in three ends with more faults under skewed clocks, for the checkers of TTLs and `TIME`.
 //!
 //! The seed also draws [`Options`], such as a memory limit, indexes and a standby. [`Coverage`] counts which have met.
+//! Three options add parts with checkers of their own: clients that never retry (`failover`), what a power loss may cost
+//! (`power_loss`), and switches of sites and the retention of backups (`sites`).
 //!
 //! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the
 //! control plane (`control`) with its requests, their encoding and timeouts; `openraft`, on a single-threaded
@@ -29,9 +31,7 @@
 //!
 //! # Left out
 //!
-//! Concurrent threads: workers take turns. Some checks have runs of their own, which
-//! draw no options: placement by bytes (`memory`), clients that never retry (`failover`), what a power loss may cost
-//! (`power_loss`), and switches of sites and the retention of backups (`sites`).
+//! Concurrent threads: workers take turns.
 
 #![cfg(feature = "simulator")]
 
@@ -42,6 +42,7 @@ mod coverage;
 mod download;
 mod failover;
 mod machine;
+#[cfg(test)]
 mod memory;
 mod network;
 mod options;

@@ -141,6 +141,9 @@ fn new_directory() -> TempDir {
 impl Machine {
     pub(crate) fn new(index: usize, setup: &Setup, evicted: &Evicted, now: Mono) -> Machine {
         let clock = Clock::manual(Wall(1_700_000_000_000));
+        // The sites have the same limits, since a standby must not be smaller than its source.
+        let more = stdx::hash::mix64((setup.seed << 32) + index as u64) % MEMORY_BYTES;
+        let limit = MEMORY_BYTES + if setup.has_unequal_limits { more } else { 0 };
         Machine {
             id: id(index, 0),
             index,
@@ -158,7 +161,7 @@ impl Machine {
             standstill: None,
             is_control_starved: false,
             troubled_at: None,
-            memory: setup.eviction.map_or((0, Policy::NoEviction), |policy| (MEMORY_BYTES, policy)),
+            memory: setup.eviction.map_or((0, Policy::NoEviction), |policy| (limit, policy)),
             evicted: Arc::clone(evicted),
         }
     }

@@ -19,16 +19,13 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all] \
      [--with OPTION=VALUE,...] [--variation N] [--one-slot PERCENT] [--require all-commands|all-pairs] [--pairs N] \
-     [--only plain|memory|failover|power|sites] | --scale N [--seed S]";
-const MODES: [&str; 5] = ["plain", "memory", "failover", "power", "sites"];
+     | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
 const REPEATED_EVERY: u64 = 20;
-/// A run takes about a second. One that takes this long loops while simulated time stands still.
-const RUN_TIME_MAX: Duration = Duration::from_secs(60);
-/// The limit for a run with drawn options, which may fill a cache and copy it to a second cluster.
-const FILLED_RUN_TIME_MAX: Duration = Duration::from_secs(180);
+/// A run takes some seconds. One that takes this long loops while simulated time stands still.
+const RUN_TIME_MAX: Duration = Duration::from_secs(180);
 
 #[derive(Default)]
 struct Arguments {
@@ -48,28 +45,18 @@ struct Arguments {
     pairs_shown: usize,
     /// The options that no seed draws, for [`Options::with`].
     fixed_options: String,
-    /// One of [`MODES`], whose runs draw no options.
-    mode: Option<String>,
 }
 
 impl Arguments {
-    fn options(&self, seed: u64) -> Option<Options> {
-        self.mode
-            .is_none()
-            .then(|| Options::of_seed(seed).with(&self.fixed_options).expect("checked when parsed"))
+    fn options(&self, seed: u64) -> Options {
+        Options::of_seed(seed).with(&self.fixed_options).expect("checked when parsed")
     }
 
     fn setup(&self, seed: u64) -> Setup {
-        let plain = Setup::of_seed(seed, self.nodes);
-        let usual = self.options(seed).map_or(plain, |options| sim::with_options(plain, &options));
-        let is_mode = |name| self.mode.as_deref() == Some(name);
+        let usual = sim::with_options(Setup::of_seed(seed, self.nodes), &self.options(seed));
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
-            fills_memory: is_mode("memory"),
-            has_single_failures: is_mode("failover"),
-            loses_power: is_mode("power"),
-            has_two_sites: is_mode("sites"),
             variation: self.variation,
             ..usual
         }
@@ -107,7 +94,6 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--variation" => arguments.variation = number()?,
             "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
-            "--only" if MODES.contains(&value.as_str()) => arguments.mode = Some(value.clone()),
             "--with" => arguments.fixed_options += &format!("{value},"),
             "--pairs" => arguments.pairs_shown = number()? as usize,
             "--require" if value == "all-pairs" => arguments.requires_all_pairs = true,
@@ -123,9 +109,6 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
         }
     }
     Options::of_seed(0).with(&arguments.fixed_options)?;
-    if arguments.mode.is_some() && (arguments.requires_all_pairs || !arguments.fixed_options.is_empty()) {
-        return Err("the runs of --only have no options".to_owned());
-    }
     Ok(arguments)
 }
 
@@ -169,8 +152,8 @@ struct Total {
 }
 
 impl Total {
-    fn add(&mut self, report: &Report, options: Option<&Options>, with_event_log: bool) {
-        options.iter().for_each(|options| self.coverage.add(options, report));
+    fn add(&mut self, report: &Report, options: &Options, with_event_log: bool) {
+        self.coverage.add(options, report);
         self.evictions += report.evictions;
         self.documents.written += report.documents.written;
         self.documents.out_of_memory += report.documents.out_of_memory;
@@ -185,7 +168,7 @@ impl Total {
         if report.violations.is_empty() {
             return;
         }
-        println!("seed {}: {}", report.seed, options.map(Options::labels).unwrap_or_default().join(","));
+        println!("seed {}: {}", report.seed, options.labels().join(","));
         if self.violated.len() >= SHOWN_MAX {
             println!("{}", report.violations[0].lines().next().unwrap_or_default());
         } else {
@@ -214,12 +197,11 @@ impl Total {
 
 /// Runs one seed. If that does not end, names it and ends the program: a thread cannot be stopped.
 fn run_watched(setup: Setup) -> Report {
-    let limit = if setup.documents.is_some() { FILLED_RUN_TIME_MAX } else { RUN_TIME_MAX };
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(move || sender.send(run_with(setup, None)).is_ok());
-        receiver.recv_timeout(limit).unwrap_or_else(|_| {
-            println!("seed {}: the run has not ended after {limit:?}", setup.seed);
+        receiver.recv_timeout(RUN_TIME_MAX).unwrap_or_else(|_| {
+            println!("seed {}: the run has not ended after {RUN_TIME_MAX:?}", setup.seed);
             std::process::exit(1)
         })
     })
@@ -243,11 +225,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
             if arguments.traces {
                 println!("{}", report.event_log.join("\n"));
             }
-            total.lock().add(
-                &report,
-                arguments.options(seed).as_ref(),
-                arguments.seeds == 1 && !arguments.traces,
-            );
+            total.lock().add(&report, &arguments.options(seed), arguments.seeds == 1 && !arguments.traces);
         }
     };
     std::thread::scope(|scope| {
@@ -256,7 +234,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
         }
     });
     let total = total.into_inner();
-    let has_all_pairs = arguments.mode.is_none() && total.print_coverage(arguments.pairs_shown);
+    let has_all_pairs = total.print_coverage(arguments.pairs_shown);
     let Total {
         simulated, answered, in_doubt, crashes, replica_reads, violated, multi_key, anomalies, ..
     } = total;

@@ -1,10 +1,9 @@
-//! Runs in which unequal nodes are filled with skewed data, while the last of them joins.
+//! Tests of placement by bytes, in which unequal nodes are filled with skewed data, while the last of them joins.
 //!
 //! A cache must refuse no write, and a cluster without eviction none before it is nearly full. No node may pass its
 //! limit by much, and partitions must stop moving.
 
 mod limited;
-#[cfg(test)]
 mod tests;
 
 use std::time::Duration;
@@ -13,7 +12,7 @@ use stdx::Random;
 use store::eviction::Policy;
 
 use self::limited::Limited;
-use crate::setup::{Report, Setup};
+use crate::setup::Setup;
 
 const PARTITIONS: u16 = 64;
 /// Limits are between this and twice as much.
@@ -27,7 +26,7 @@ const FIRST_REFUSAL_PERCENT_MIN: u64 = 85;
 const MOVES_END_WITHIN: Duration = Duration::from_secs(15);
 const QUIET: Duration = Duration::from_secs(1);
 
-pub(crate) fn simulate(setup: Setup) -> Report {
+fn violations_of(setup: Setup) -> Vec<String> {
     let mut random = Random::seeded(setup.seed);
     let limits: Vec<u64> = (0..setup.nodes).map(|_| LIMIT_MIN + random.below(LIMIT_MIN)).collect();
     let policies: Vec<Policy> = Policy::all().collect();
@@ -37,20 +36,10 @@ pub(crate) fn simulate(setup: Setup) -> Report {
         policies[random.below(policies.len() as u64) as usize]
     };
     let mut cluster = Limited::new(Setup { partitions: PARTITIONS, copies: 2, ..setup }, &limits, policy);
-    let began = cluster.world.now;
     let failure = fill(&mut cluster, &limits, policy, &mut random).and_then(|()| rest(&mut cluster)).err();
     let failure =
         failure.map(|it| format!("{it}: {} at {:?}% of {limits:?}", policy.name(), cluster.percents()));
-    let Limited { world, answered, .. } = cluster;
-    Report {
-        seed: setup.seed,
-        trace: world.trace.0,
-        simulated: world.now.since(began),
-        answered,
-        violations: world.invariants.violations.into_iter().chain(failure).collect(),
-        event_log: world.event_log,
-        ..Report::default()
-    }
+    cluster.world.invariants.violations.into_iter().chain(failure).collect()
 }
 
 /// Writes half as much again as fits. Up to two hash tags each get up to half of the smallest node.
@@ -77,9 +66,6 @@ fn fill(cluster: &mut Limited, limits: &[u64], policy: Policy, random: &mut Rand
             )
         };
         let writes: Vec<String> = (0..PIPELINE).map(&mut write).collect();
-        if cluster.world.setup.traces && number % 20 == 0 {
-            cluster.world.log_event(&format!("the nodes hold {:?}%", cluster.percents()));
-        }
         let is_refused = cluster.refusals(number as usize % first_nodes, &writes)? > 0;
         if is_refused && (policy != Policy::NoEviction || cluster.total_percent() < FIRST_REFUSAL_PERCENT_MIN)
         {

@@ -10,6 +10,8 @@ const FILLING_BYTES_MAX: usize = 6_000;
 const DOCUMENT_BYTES_MAX: usize = 100;
 /// Pieces in a run that moves much data: only its longer documents and batches are split.
 const BULK_PIECE_BYTES: usize = 1_024;
+/// That of a server, which outlasts a failover.
+pub(crate) const DEFAULT_FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The run with these options. Its seed, size and clients are those of `plain`.
 pub fn with_options(plain: Setup, options: &Options) -> Setup {
@@ -42,7 +44,13 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
         has_slow_nodes: has("slow-nodes"),
         crashes_in_raft: has("raft-crashes"),
         skews_clocks: has("skewed-clocks"),
+        has_unequal_limits: has("unequal-limits"),
+        has_single_failures: has("single-failures"),
+        loses_power: has("power-loss"),
+        switches_sites: value("standby") == "switches",
+        forward_timeout: if has("single-failures") { DEFAULT_FORWARD_TIMEOUT } else { plain.forward_timeout },
         faults: value("faults"),
+        fault_time: if value("faults") == "none" { plain.fault_time / 5 } else { plain.fault_time },
         ..plain
     }
 }

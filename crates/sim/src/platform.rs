@@ -3,7 +3,7 @@
 use cluster::MapCommand;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
-use node::{Ended, Limits, Platform, ProposalAnswer};
+use node::{Ended, Job, Limits, Platform, ProposalAnswer};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use stdx::NodeId;
@@ -15,6 +15,8 @@ pub(crate) type Evicted = Arc<Mutex<Vec<(u8, Vec<u8>)>>>;
 pub(crate) struct SimPlatform {
     /// Changes of users and libraries that clients have asked for, until the control plane runs.
     pub(crate) proposals: Mutex<Vec<(MapCommand, ProposalAnswer)>>,
+    /// What waits for the thread of long jobs.
+    pub(crate) jobs: Mutex<Vec<Job>>,
     pub(crate) limits: Mutex<Limits>,
     pub(crate) evicted: Evicted,
 }
@@ -55,6 +57,10 @@ impl Platform for SimPlatform {
 
     fn abort_shutdown(&self) -> bool {
         false
+    }
+
+    fn run_in_background(&self, job: Job) {
+        self.jobs.lock().push(job);
     }
 
     fn purge_memory(&self) {}

@@ -1,13 +1,12 @@
-//! Runs in which all machines lose power under `appendfsync everysec`, some while partitions move.
+//! The part of a run in which all machines lose power, some while partitions move.
 //!
 //! Each client goes round four counters: two in a MULTI that also moves money, then one after the other. Afterwards
-//! they must show a prefix of its writes, with all that are older than [`WINDOW`], and no money may be missing.
-//! Some nodes start late. Half of the runs end with an old disk beside a late node (`old_disk`).
+//! they must show a prefix of its writes, with all that had to be on disk, and no money may be missing.
+//! Some nodes start late. Half of the runs with a log end with an old disk beside a late node (`old_disk`).
 
 mod old_disk;
 
-use crate::run::is_settled;
-use crate::setup::{Report, Setup};
+use crate::run::{is_settled, state};
 use crate::world::World;
 use protocol::Value;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use stdx::Mono;
 const CLIENTS: usize = 4;
 const ACCOUNTS: u64 = 6;
 const OUTAGES: usize = 2;
-/// What `docs/persistence.md` says that a power loss may cost.
+/// What `docs/persistence.md` says that a power loss may cost under `appendfsync everysec`.
 const WINDOW: Duration = Duration::from_secs(2);
 const WORK_MAX: Duration = Duration::from_secs(3);
 const THINK_TIME_MAX: Duration = Duration::from_millis(30);
@@ -33,46 +32,30 @@ struct Client {
     next_at: Mono,
 }
 
-struct Run {
-    world: World,
+struct Run<'w> {
+    world: &'w mut World,
     clients: Vec<Client>,
     outage: usize,
     /// The counters as the last recovery has left them.
     recovered: Vec<i64>,
-    answered: usize,
 }
 
-pub(crate) fn simulate(setup: Setup) -> Report {
-    let world = World::new(Setup {
-        forward_timeout: Duration::from_secs(5),
-        is_persistent: true,
-        syncs_every_second: true,
-        is_unattended: false,
-        crashes_in_raft: false,
-        has_slow_nodes: false,
-        ..setup
-    });
-    let began = world.now;
-    let mut run = Run { world, clients: Vec::new(), outage: 0, recovered: Vec::new(), answered: 0 };
-    let outages = run.heal().and_then(|()| (0..OUTAGES).try_for_each(|_| run.lose_power()));
-    let has_old_disk = setup.seed.is_multiple_of(2);
-    let failure =
-        outages.and_then(|()| if has_old_disk { run.return_with_an_old_disk() } else { Ok(()) }).err();
-    let Run { world, answered, .. } = run;
-    Report {
-        seed: setup.seed,
-        trace: world.trace.0,
-        simulated: world.now.since(began),
-        answered: answered as _,
-        faults: world.faults,
-        crashes: world.crashes,
-        violations: world.invariants.violations.into_iter().chain(failure).collect(),
-        event_log: world.event_log,
-        ..Report::default()
+pub(crate) fn play(world: &mut World) -> Result<(), String> {
+    world.log_event("power losses begin");
+    world.allow_loss();
+    let has_old_disk = world.setup.is_persistent && world.setup.seed.is_multiple_of(2);
+    let mut run = Run { world, clients: Vec::new(), outage: 0, recovered: Vec::new() };
+    // Below the latest level, an outage during a save may leave snapshots of different moments.
+    if !run.world.setup.is_persistent && run.world.finalize(0) {
+        run.world.until(PATIENCE, |it| it.invariants.newest.feature_level() == cluster::FeatureLevel::LATEST);
     }
+    run.heal()?;
+    (0..OUTAGES).try_for_each(|_| run.lose_power())?;
+    run.world.multi_key.runs_documents = false;
+    if has_old_disk { run.return_with_an_old_disk() } else { Ok(()) }
 }
 
-impl Run {
+impl Run<'_> {
     fn lose_power(&mut self) -> Result<(), String> {
         let nodes = self.world.setup.nodes;
         if self.world.random.chance(0.3) {
@@ -85,8 +68,13 @@ impl Run {
             (0..nodes).for_each(|node| self.world.skew(node));
         }
         self.clients = (0..CLIENTS).map(|_| Client::default()).collect();
+        let saved_at = if self.world.setup.is_persistent { None } else { Some(self.save()?) };
         self.work(WORK_MAX);
-        let (failed_at, first) = (self.world.now, self.world.random.below(nodes as u64) as usize);
+        let is_durable = self.world.setup.is_durable() && self.world.setup.waits_for_replicas;
+        let kept_until =
+            saved_at.unwrap_or(self.world.now - if is_durable { Duration::ZERO } else { WINDOW });
+        let first = self.world.random.below(nodes as u64) as usize;
+        self.world.log_event("the power fails");
         for node in 0..nodes {
             self.world.end_process((first + node) % nodes);
             self.work(STAGGER_MAX);
@@ -100,9 +88,30 @@ impl Run {
             self.start_all_but(first);
         }
         self.heal()?;
-        self.check(failed_at)?;
+        self.check(kept_until)?;
         self.outage += 1;
         Ok(())
+    }
+
+    /// Saves the cluster while the clients work. Returns when the save that succeeded was asked for.
+    fn save(&mut self) -> Result<Mono, String> {
+        self.work(WORK_MAX / 4);
+        let (deadline, (tell, outcome)) = (self.world.now + PATIENCE, std::sync::mpsc::channel());
+        let mut asked_at = None;
+        while self.world.now < deadline {
+            if asked_at.is_none() {
+                let saver = self.world.machines[0].process.as_ref().and_then(|it| it.saver.as_ref());
+                let tell = tell.clone();
+                // Refused while another save runs.
+                let asked = saver.ok_or("a node does not run")?.save(Box::new(move |it| drop(tell.send(it))));
+                asked_at = asked.is_ok().then_some(self.world.now);
+            }
+            self.work(THINK_TIME_MAX);
+            if let Some((at, outcome)) = asked_at.zip(outcome.try_recv().ok()) {
+                return outcome.map(|()| at).map_err(|error| format!("SAVE fails: {error}"));
+            }
+        }
+        Err("SAVE does not end".to_owned())
     }
 
     fn start_all_but(&mut self, late: usize) {
@@ -115,19 +124,14 @@ impl Run {
         self.world.start_missing(nodes);
         if !self.world.until(PATIENCE, |world| is_settled(world, nodes) && crate::failover::has_voters(world))
         {
-            return Err("the cluster does not settle".to_owned());
+            return Err(format!("the cluster does not settle: {}", state(self.world)));
         }
         self.world.await_no_locks(PATIENCE)?;
-        self.world.loaders.clear();
-        for client in 0..CLIENTS {
-            let connection = self.world.connect_to(client % (nodes - 1)).ok_or("a node does not run")?;
-            self.world.loaders.push((connection, Vec::new()));
-        }
-        Ok(())
+        self.world.connect_loaders((0..CLIENTS).map(|client| client % (nodes - 1)))
     }
 
     fn work(&mut self, at_most: Duration) {
-        let end = self.world.now + self.draw(at_most);
+        let end = self.world.now + self.world.draw(at_most);
         while self.world.now < end && self.world.machines.iter().any(|it| it.process.is_some()) {
             (0..CLIENTS).for_each(|client| self.advance(client));
             self.world.step();
@@ -143,7 +147,7 @@ impl Run {
         replies.clear();
         if std::mem::take(&mut client.awaited) > 0 {
             client.acknowledged_at.push(self.world.now);
-            self.answered += 1;
+            self.world.clients.answered += 1;
         }
         if self.world.now < client.next_at {
             return;
@@ -155,11 +159,11 @@ impl Run {
             step => counter(step + 1),
         };
         client.awaited = lines.lines().count();
-        self.clients[number].next_at = self.world.now + self.draw(THINK_TIME_MAX);
+        self.clients[number].next_at = self.world.now + self.world.draw(THINK_TIME_MAX);
         self.send(number, lines);
     }
 
-    fn check(&mut self, failed_at: Mono) -> Result<(), String> {
+    fn check(&mut self, kept_until: Mono) -> Result<(), String> {
         let accounts = self.read('a', ACCOUNTS as usize)?;
         if accounts.iter().sum::<i64>() != 0 {
             return Err(format!("half a transfer: {accounts:?}"));
@@ -167,15 +171,14 @@ impl Run {
         let counters = self.read('c', 4 * CLIENTS * (self.outage + 1))?;
         let new = counters.strip_prefix(&self.recovered[..]).ok_or("an earlier recovery has not lasted")?;
         for (found @ [a, b, c, d], client) in new.as_chunks().0.iter().copied().zip(&self.clients) {
-            let old = client.acknowledged_at.iter().filter(|at| **at + WINDOW < failed_at).count();
+            let old = client.acknowledged_at.iter().filter(|at| **at < kept_until).count();
             if a != b || b < c || c < d || d + 1 < a || b + c + d < old as i64 {
                 return Err(format!("{found:?} is no prefix of a client's writes that has the first {old}"));
             }
         }
         self.recovered = counters;
         self.world.until(10 * THINK_TIME_MAX, |_| false);
-        self.world.compare_copies();
-        Ok(())
+        crate::run::compare_quiet_copies(self.world)
     }
 
     fn read(&mut self, prefix: char, count: usize) -> Result<Vec<i64>, String> {
@@ -188,11 +191,39 @@ impl Run {
     }
 
     fn send(&mut self, client: usize, lines: String) {
-        let connection = &self.world.loaders[client].0;
-        self.world.deliver(connection.place, connection.key, lines.into_bytes());
+        self.world.send_as_loader(client, lines.into_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Setup;
+
+    fn passes(seeds: std::ops::Range<u64>) {
+        for seed in seeds {
+            let setup =
+                Setup { is_persistent: true, syncs_every_second: true, ..Setup::for_one_part(seed, 5) };
+            let mut world = World::new(setup);
+            assert_eq!((play(&mut world), world.invariants.violations), (Ok(()), Vec::new()), "seed {seed}");
+        }
     }
 
-    fn draw(&mut self, most: Duration) -> Duration {
-        Duration::from_nanos(self.world.random.below(most.as_nanos() as u64))
+    #[test]
+    fn a_cluster_goes_back_to_one_moment() {
+        passes(0..10);
+    }
+
+    /// Many runs meet these bugs, so no seed has to be kept.
+    #[test]
+    fn a_wrong_recovery_is_found() {
+        for bug in [
+            "keep-what-is-beyond-the-cut",
+            "seal-what-is-not-closed",
+            "discard-the-losing-copy",
+            "leave-the-last-seal-unsettled",
+        ] {
+            assert!(stdx::planted::fails_with(bug, || passes(0..100)), "{bug}");
+        }
     }
 }

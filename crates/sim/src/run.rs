@@ -44,22 +44,12 @@ pub fn run_with(setup: Setup, bug: Option<&Bug>) -> Report {
 }
 
 fn simulate(setup: Setup) -> Report {
-    if setup.fills_memory {
-        return crate::memory::simulate(setup);
-    }
-    if setup.has_two_sites {
-        return crate::sites::simulate(setup);
-    }
-    if setup.loses_power {
-        return crate::power_loss::simulate(setup);
-    }
-    if setup.has_single_failures {
-        return crate::failover::simulate(setup);
-    }
     let mut world = World::new(setup);
     let started = world.now;
     if let Err(failure) = phases(&mut world) {
         world.invariants.violations.push(failure);
+    } else if setup.switches_sites && world.invariants.violations.is_empty() {
+        world = crate::sites::play(world);
     }
     let mut violations = std::mem::take(&mut world.invariants.violations);
     let verdict = world.take_verdict();
@@ -91,6 +81,39 @@ fn simulate(setup: Setup) -> Report {
 }
 
 fn phases(world: &mut World) -> Result<(), String> {
+    random_faults(world)?;
+    let setup = world.setup;
+    let loses_power = setup.loses_power && (setup.is_persistent || setup.takes_snapshots);
+    if setup.has_single_failures || loses_power || setup.switches_sites {
+        world.make_room_for_loaders()?;
+    }
+    if setup.has_single_failures {
+        beside_documents(world, crate::failover::play)?;
+    }
+    if loses_power {
+        beside_documents(world, crate::power_loss::play)?;
+    }
+    if setup.has_single_failures || loses_power {
+        audit(world)?;
+    }
+    if setup.skews_clocks {
+        world.run_with_skewed_clocks();
+        heal(world)?;
+        world.await_no_locks(LOCKS_END_WITHIN)?;
+    }
+    Ok(())
+}
+
+/// Plays a part that has clients of its own, while documents keep a cache full.
+fn beside_documents(world: &mut World, play: fn(&mut World) -> Result<(), String>) -> Result<(), String> {
+    world.multi_key.runs_documents = world.takes_any_write();
+    world.plan(world.now, Event::Burst { repeats: true });
+    play(world)?;
+    heal(world)
+}
+
+/// The part that all runs have: from the first start to the last reads of its keys.
+fn random_faults(world: &mut World) -> Result<(), String> {
     let first_nodes = if world.setup.is_unattended { world.setup.nodes } else { FIRST_NODES };
     if world.setup.is_unattended {
         start_in_any_order(world);
@@ -133,19 +156,24 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.read_all(ANSWERS_WITHIN) {
         return Err(format!("a key cannot be read: {}", state(world)));
     }
+    audit(world)
+}
+
+/// Checks the memory, the documents and all copies of a healthy cluster.
+fn audit(world: &mut World) -> Result<(), String> {
     world.audit_memory()?;
     world.audit_documents()?;
     world.audit_followers()?;
+    compare_quiet_copies(world)
+}
+
+/// Compares the replicas at a moment when none lags.
+pub(crate) fn compare_quiet_copies(world: &mut World) -> Result<(), String> {
     // Keys go on expiring, so a removal may be on its way to a replica.
     if !world.until(ANSWERS_WITHIN, |world| is_settled(world, world.setup.nodes)) {
         return Err(format!("replicas do not catch up: {}", state(world)));
     }
     world.compare_copies();
-    if world.setup.skews_clocks {
-        world.run_with_skewed_clocks();
-        heal(world)?;
-        world.await_no_locks(LOCKS_END_WITHIN)?;
-    }
     Ok(())
 }
 

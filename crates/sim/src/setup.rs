@@ -74,15 +74,15 @@ pub struct Setup {
     pub has_strict_pipelines: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
-    /// Unequal nodes are filled with skewed data, in place of the usual clients and faults.
-    pub fills_memory: bool,
-    /// One node fails at a time and no client may notice, in place of the usual clients and faults.
+    /// Each node's memory limit is up to twice the least.
+    pub has_unequal_limits: bool,
+    /// After the random faults, one node fails at a time, and no client may notice.
     pub has_single_failures: bool,
-    /// All machines lose power, with `appendfsync everysec`.
+    /// Once all is checked, all machines lose power, if they keep data on disk.
     pub loses_power: bool,
-    /// Two clusters, one the standby of the other, in place of the usual clients and faults.
-    pub has_two_sites: bool,
-    /// Which of those this cluster is.
+    /// In the end, the cluster and its standby restart, switch and take over from each other.
+    pub switches_sites: bool,
+    /// 1 for the cluster that begins as the standby, and otherwise 0.
     pub site: usize,
     /// The event log lists every operation of every client too.
     pub traces: bool,
@@ -127,12 +127,24 @@ impl Setup {
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
             one_slot_share: 0.1,
-            fills_memory: false,
+            has_unequal_limits: false,
             has_single_failures: false,
             loses_power: false,
-            has_two_sites: false,
+            switches_sites: false,
             site: 0,
             traces: false,
+        }
+    }
+
+    /// A cluster for a test that plays one part of a run by itself.
+    #[cfg(test)]
+    pub(crate) fn for_one_part(seed: u64, nodes: usize) -> Setup {
+        Setup {
+            forward_timeout: crate::options::DEFAULT_FORWARD_TIMEOUT,
+            is_unattended: false,
+            crashes_in_raft: false,
+            has_slow_nodes: false,
+            ..Setup::of_seed(seed, nodes)
         }
     }
 
@@ -143,7 +155,7 @@ impl Setup {
 
     /// False for a run that only measures time.
     pub(crate) fn has_clients(&self) -> bool {
-        self.clients > 0 || self.has_two_sites
+        self.clients > 0 || self.switches_sites
     }
 }
 

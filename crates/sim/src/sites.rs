@@ -1,4 +1,4 @@
-//! Runs with two sites and scheduled backups: faults on both sides and on the line, restarts of all nodes, planned
+//! The last part of a run with two sites, beside scheduled backups: faults on both sides and on the line, restarts of all nodes, planned
 //! switches and disasters.
 //!
 //! Each episode begins and ends with a source and a standby that has its keys. In between, a site may lose keys only
@@ -12,13 +12,12 @@ mod run;
 #[cfg(test)]
 mod tests;
 
+use self::pair::Pair;
 use self::run::{Fault, Outcome, Run, THINK_TIME_MAX};
-use crate::setup::{Report, Setup};
+use crate::world::World;
 use commands::site::Stop;
 use std::time::Duration;
 
-/// The nodes of each site.
-const NODES: usize = 3;
 const EPISODES: usize = 3;
 /// A fault begins within the first time, and lasts up to the second.
 const ONSET_MAX: Duration = Duration::from_millis(400);
@@ -26,35 +25,43 @@ const FAULT_MAX: Duration = Duration::from_secs(5);
 /// A replaced site takes writes for at most so long after both sites and the line are well.
 const FENCED_WITHIN: Duration = Duration::from_secs(5);
 
-pub(crate) fn simulate(setup: Setup) -> Report {
-    let mut run = Run::new(setup);
-    let began = run.pair.now();
-    let failure = run.begin().and_then(|()| (0..EPISODES).try_for_each(|_| episode(&mut run))).err();
-    let [first, second] = &run.pair.sites;
-    let mut event_log = std::mem::take(&mut run.event_log);
-    if setup.traces {
-        for (site, world) in run.pair.sites.iter().enumerate() {
-            event_log.extend(world.event_log.iter().map(|line| format!("{line} (site {site})")));
-        }
-        event_log.sort_by(|a, b| a[..10].cmp(&b[..10]));
+/// Plays the episodes with the standby of `world`, and returns that world with what was found.
+pub(crate) fn play(mut world: World) -> World {
+    let (standby, network) = world.take_standby().expect("the run has one");
+    let mut run = Run::new(Pair { sites: [world, standby], network });
+    let failure = take_over(&mut run).and_then(|()| (0..EPISODES).try_for_each(|_| episode(&mut run))).err();
+    let [mut world, standby] = run.pair.sites;
+    world
+        .event_log
+        .extend(standby.event_log.into_iter().map(|line| line + " (standby)").chain(run.event_log));
+    world.event_log.sort_by(|a, b| a[..10].cmp(&b[..10]));
+    world.trace.note(&[standby.trace.0]);
+    world.clients.answered += run.ledger.acknowledged.len();
+    world.invariants.violations.extend(failure);
+    world
+}
+
+/// Sets the clocks right and finishes an upgrade, which the promises of a switch need, and lets the writers begin.
+fn take_over(run: &mut Run) -> Outcome {
+    for site in 0..2 {
+        let world = &mut run.pair.sites[site];
+        (0..world.setup.nodes).for_each(|node| world.skew(node));
+        run.heal(site)?;
+        run.pair.sites[site].finalize(0);
+        run.until("the upgrade ends", |run| {
+            run.pair.sites[site].invariants.newest.feature_level() == cluster::FeatureLevel::LATEST
+        })?;
     }
-    Report {
-        seed: setup.seed,
-        trace: first.trace.0 ^ second.trace.0.rotate_left(1),
-        simulated: run.pair.now().since(began),
-        answered: run.ledger.acknowledged.len(),
-        faults: first.faults,
-        crashes: first.crashes,
-        violations: failure.into_iter().collect(),
-        event_log,
-        ..Report::default()
-    }
+    run.ledger.think_time_max = Some(THINK_TIME_MAX);
+    recover(run)
 }
 
 fn episode(run: &mut Run) -> Outcome {
     run.work(THINK_TIME_MAX)?;
-    let (site, count) =
-        (run.pair.network.random.below(2) as usize, 2 + run.pair.network.random.below(2) as usize);
+    let (site, count) = (
+        run.pair.network.random.below(2) as usize,
+        [2, run.pair.nodes()][run.pair.network.random.below(2) as usize],
+    );
     let (flips, needs_full_sync) =
         ([(); 2].map(|()| run.pair.network.random.chance(0.5)), run.pair.network.random.chance(0.3));
     match run.pair.network.random.below(7) {
@@ -189,7 +196,7 @@ fn disaster(run: &mut Run, dies: bool) -> Outcome {
     let pause = run.draw(ONSET_MAX / 4);
     run.work(pause)?;
     if dies {
-        run.kill_together(old, NODES);
+        run.kill_together(old, run.pair.nodes());
     } else {
         run.planned.retain(|it| !matches!(it.1, Fault::RepairLine));
         run.inflict(Fault::CutLine);

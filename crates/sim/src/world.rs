@@ -12,6 +12,7 @@ pub(crate) mod faults;
 mod followers;
 mod invariants;
 mod links;
+mod loaders;
 pub(crate) mod message_queue;
 mod multi_key;
 pub(crate) mod outage;
@@ -39,6 +40,8 @@ const QUANTUM: Duration = Duration::from_millis(3);
 const SYNC_MAX: Duration = Duration::from_millis(3);
 const SYNC_SLOW_MAX: Duration = Duration::from_millis(100);
 const SYNCS_SLOW: f64 = 0.05;
+/// The mean wait of a long job, such as the training of a dictionary, for its thread of low priority.
+const JOB_DELAY: Duration = Duration::from_secs(3);
 /// Longest delay before a woken worker reads its mailbox.
 const CALL_MAX: Duration = Duration::from_micros(40);
 
@@ -230,6 +233,11 @@ impl World {
         false
     }
 
+    /// A time shorter than `most`.
+    pub(crate) fn draw(&mut self, most: Duration) -> Duration {
+        Duration::from_nanos(self.random.below(most.as_nanos() as u64))
+    }
+
     /// A one-way delay.
     pub(crate) fn delay(&mut self) -> Duration {
         let longest = self.conditions.delay_max.as_nanos() as u64;
@@ -322,6 +330,12 @@ impl World {
             let Some(process) = machine.process.as_ref().filter(|_| machine.runs_control()) else { continue };
             machine.raft_log.allow_crash(machine.raft_log.is_crash_planned() && self.is_safe_elsewhere(node));
             process.run(local);
+            if !process.platform.jobs.lock().is_empty()
+                && self.random.chance(QUANTUM.div_duration_f64(JOB_DELAY))
+            {
+                let jobs = std::mem::take(&mut *process.platform.jobs.lock());
+                jobs.into_iter().for_each(|job| job());
+            }
             let (has_exited, has_crashed) = (process.has_exited(), machine.raft_log.has_crashed());
             self.collect_messages();
             self.call_workers(node);

@@ -6,8 +6,6 @@ use sim::{Options, Setup, run};
 const SEEDS: u64 = 12;
 /// Machines at most.
 const NODES: usize = 5;
-/// Seeds within which a planted bug has to be found.
-const SEARCH_SEEDS_MAX: u64 = 100;
 
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
@@ -33,22 +31,6 @@ fn no_write_is_lost_and_no_read_is_stale() {
         answered > 100 * SEEDS as usize && crashes > SEEDS as usize / 2,
         "{answered} answers, {crashes} crashes"
     );
-}
-
-#[test]
-fn a_wrong_recovery_from_a_power_loss_is_found() {
-    let fails_with = |name| {
-        let bug = sim::Bug { name, what: "" };
-        (0..SEARCH_SEEDS_MAX).any(|seed| {
-            !sim::run_with(Setup { loses_power: true, ..Setup::of_seed(seed, NODES) }, Some(&bug))
-                .violations
-                .is_empty()
-        })
-    };
-    assert!(fails_with("keep-what-is-beyond-the-cut"));
-    assert!(fails_with("seal-what-is-not-closed"));
-    assert!(fails_with("discard-the-losing-copy"));
-    assert!(fails_with("leave-the-last-seal-unsettled"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::operation::{Outcome, line, show};
 use crate::{Anomaly, CommandLine, Violation, pick, request};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
 use stdx::{Mono, Random};
 
 /// The database of the store that has every second document, if there is one.
@@ -233,7 +234,7 @@ impl Documents {
         let mut random = Random::seeded(number as u64);
         let (bytes, mut text) = (random.below(self.options.bytes_max as u64) as usize, String::new());
         while text.len() <= bytes {
-            text += &format!("{}:{:x},", pick(&mut random, &WORDS), random.next_u64());
+            write!(text, "{}:{:x},", pick(&mut random, &WORDS), random.next_u64()).expect("a string grows");
         }
         text
     }

@@ -8,6 +8,7 @@ use store::eviction::Policy;
 /// Each option's values. One is drawn as often as it is listed, and the first is the simplest.
 pub const OPTIONS: &[(&str, &[&str])] = &[
     ("maxmemory", &["no", "no", "allkeys", "allkeys", "volatile", "noeviction"]),
+    ("unequal-limits", &["no", "no", "yes"]),
     ("compression", &["no", "auto", "auto", "always"]),
     ("store", &["no", "no", "evicting", "together", "noeviction"]),
     ("indexes", &["no", "yes"]),
@@ -17,7 +18,7 @@ pub const OPTIONS: &[(&str, &[&str])] = &[
     ("copies", &["2", "2", "3"]),
     ("workers", &["1", "2"]),
     ("distance", &["no", "1ms"]),
-    ("standby", &["no", "no", "yes"]),
+    ("standby", &["no", "no", "no", "no", "no", "no", "yes", "yes", "switches"]),
     ("backups", &["no", "no", "yes"]),
     ("level", &["latest", "latest", "latest", "previous"]),
     ("strict-pipelines", &["no", "no", "no", "yes"]),
@@ -27,6 +28,8 @@ pub const OPTIONS: &[(&str, &[&str])] = &[
     ("slow-nodes", &["no", "no", "yes"]),
     ("raft-crashes", &["no", "no", "yes"]),
     ("skewed-clocks", &["no", "no", "yes"]),
+    ("single-failures", &["no", "no", "no", "yes"]),
+    ("power-loss", &["no", "no", "no", "yes"]),
     ("faults", &["none", "all", "all", "all", "all", "mixed", "network", "network", "crashes", "crashes"]),
 ];
 

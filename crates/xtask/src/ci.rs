@@ -34,23 +34,26 @@ const NOT_IN_TESTS: &[&str] = &[
     "false-failovers",
 ];
 
-/// A kind of simulated run, the simulator's options for it, and its number of seeds in each [`Tier`].
-/// The tests of `sim` run the first seeds of the kinds for which the quick tier has none.
-const SIMULATIONS: &[(&str, &[&str], [u32; 3])] = &[
-    ("clusters with drawn options", &[], [0, 20, 20]),
-    ("plain clusters", &["--only", "plain", "--require", "all-commands"], [0, 100, 500]),
-    ("clusters whose clients never retry", &["--only", "failover"], [10, 50, 500]),
-    ("clusters that lose power", &["--only", "power"], [10, 50, 50]),
-    ("clusters with memory limits", &["--only", "memory"], [0, 0, 50]),
-    ("pairs of sites", &["--only", "sites"], [0, 20, 200]),
+/// Options under which a simulated run is short. A later `--with` overrides them.
+const SHORT: &str =
+    "maxmemory=no,store=no,standby=no,backups=no,single-failures=no,power-loss=no,acks=insync";
+/// A kind of simulated run, the simulator's options for it, and its number of seeds in CI and with `--full`.
+/// The quick tier leaves them to the tests of `sim`.
+const SIMULATIONS: &[(&str, &[&str], [u32; 2])] = &[
+    ("clusters with drawn options", &[], [20, 20]),
+    ("short runs", &["--with", SHORT, "--require", "all-commands"], [100, 500]),
+    (
+        "clusters whose clients never retry",
+        &["--with", SHORT, "--with", "faults=none,single-failures=yes"],
+        [50, 500],
+    ),
+    (
+        "clusters that lose power",
+        &["--with", SHORT, "--with", "faults=none,power-loss=yes,log=everysec"],
+        [50, 50],
+    ),
+    ("pairs of sites", &["--with", SHORT, "--with", "faults=none,standby=switches"], [20, 200]),
 ];
-
-#[derive(Clone, Copy)]
-enum Tier {
-    Quick,
-    Ci,
-    Full,
-}
 
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
@@ -177,7 +180,7 @@ pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
         all_tests(root, options, &mut summary);
     } else {
         if let Some(build) = build_tests(root, &mut summary) {
-            own_programs(root, &build, Tier::Quick, &mut summary);
+            own_programs(root, &build, &mut summary);
         }
         summary.skip("tests that need other programs", "`cargo xtask ci` installs those and runs them");
     }
@@ -203,15 +206,10 @@ fn build_tests(root: &Path, summary: &mut Summary) -> Option<Build> {
 }
 
 /// Runs what needs no program but those of the build. Returns the tests that are left because they need others.
-fn own_programs<'a>(root: &Path, build: &'a Build, tier: Tier, summary: &mut Summary) -> Vec<Selection<'a>> {
+fn own_programs<'a>(root: &Path, build: &'a Build, summary: &mut Summary) -> Vec<Selection<'a>> {
     let mut left = Vec::new();
     summary.step("unit and integration tests", || runner::run_plain(build.tests(), &mut left));
     summary.step("documentation tests", || cargo(root, &["test", "--workspace", "--locked", "--doc"]));
-    for (what, options, seeds) in SIMULATIONS {
-        if let seeds @ 1.. = seeds[tier as usize] {
-            summary.step(&format!("{seeds} {what}"), || simulate(root, build, &seeds.to_string(), options));
-        }
-    }
     summary.step("quick scenarios", || scenarios(root, build, build, QUICK_SCENARIOS));
     left
 }
@@ -223,7 +221,11 @@ fn simulate(root: &Path, build: &Build, seeds: &str, options: &[&str]) -> Result
 /// The quick tier with more seeds, and then what needs the programs that [`install`] has provided.
 fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
     if let Some(build) = build_tests(root, summary) {
-        let left = own_programs(root, &build, if options.full { Tier::Full } else { Tier::Ci }, summary);
+        let left = own_programs(root, &build, summary);
+        for (what, arguments, seeds) in SIMULATIONS {
+            let seeds = seeds[usize::from(options.full)].to_string();
+            summary.step(&format!("{seeds} {what}"), || simulate(root, &build, &seeds, arguments));
+        }
         summary.step("tests that need other programs", || {
             runner::run_left(&left, &tools::path_for_tests(root)?)
         });
@@ -231,6 +233,9 @@ fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
             integrations::test_steps(root, server, options.full, summary);
         }
         if options.full {
+            let placement =
+                ["test", "--workspace", "--locked", "--lib", "more_random_clusters", "--", "--ignored"];
+            summary.step("placement by bytes", || cargo(root, &placement));
             // Criterion does not measure without `cargo bench`.
             let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
             summary.step("each bench once", || cargo(root, &benches));

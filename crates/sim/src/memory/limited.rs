@@ -17,7 +17,6 @@ pub(super) struct Limited {
     pub(super) world: World,
     /// The most that any node has held, in percent of its limit.
     pub(super) peak_percent: u64,
-    pub(super) answered: usize,
 }
 
 impl Limited {
@@ -37,7 +36,7 @@ impl Limited {
             ..setup
         });
         world.machines.iter_mut().zip(limits).for_each(|(machine, limit)| machine.memory = (*limit, policy));
-        Limited { world, peak_percent: 0, answered: 0 }
+        Limited { world, peak_percent: 0 }
     }
 
     /// Starts those of the first `nodes` machines that do not run, and waits until all is in place.
@@ -73,7 +72,6 @@ impl Limited {
             world.now > began && world.loaders.last().is_some_and(|(_, replies)| replies.len() == lines.len())
         });
         self.world.turn(place, |worker| worker.closed(key));
-        self.answered += lines.len();
         Ok(self.world.loaders.pop().filter(|_| is_answered).ok_or("a pipeline was not answered")?.1)
     }
 

@@ -68,11 +68,17 @@ impl Limited {
 fn random_clusters_keep_their_limits_and_use_their_memory() {
     let test = || {
         for seed in 0..12 {
-            assert_eq!(simulate(Setup::of_seed(seed, 5)).violations, [""; 0], "seed {seed}");
+            assert_eq!(violations_of(Setup::of_seed(seed, 5)), [""; 0], "seed {seed}");
         }
     };
     test();
     assert!(fails_with("place-by-count", test));
+}
+
+#[test]
+#[ignore = "part of `cargo xtask test --full`"]
+fn more_random_clusters_keep_their_limits() {
+    (12..50).for_each(|seed| assert_eq!(violations_of(Setup::of_seed(seed, 5)), [""; 0], "seed {seed}"));
 }
 
 #[test]

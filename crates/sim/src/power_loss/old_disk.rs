@@ -33,7 +33,7 @@ impl Archive for SetAside {
     }
 }
 
-impl Run {
+impl Run<'_> {
     pub(super) fn return_with_an_old_disk(&mut self) -> Result<(), String> {
         let nodes = self.world.setup.nodes;
         let old = self.world.random.below(nodes as u64) as usize;

@@ -1,6 +1,5 @@
 //! Scheduled backups of one site, to a location that never fails, and the check of what retention deletes.
 
-use super::NODES;
 use super::ledger::{Keys, Ledger};
 use super::pair::Pair;
 use crate::download::Download;
@@ -32,7 +31,7 @@ struct Driver {
 #[derive(Default)]
 pub(super) struct Backups {
     pub(super) site: usize,
-    drivers: [Driver; NODES],
+    drivers: BTreeMap<usize, Driver>,
     tick_at: Mono,
     pub(super) files: BTreeMap<Name, Keys>,
     /// When whole sites have lost power under `appendfsync everysec`.
@@ -62,7 +61,7 @@ impl Backups {
         self.tick_at = pair.now() + TICK_PERIOD;
         for (node, machine) in pair.sites[self.site].machines.iter().enumerate() {
             let Some(process) = machine.process.as_ref().filter(|_| !machine.is_paused()) else { continue };
-            let mut driver = std::mem::take(&mut self.drivers[node]);
+            let mut driver = self.drivers.remove(&node).unwrap_or_default();
             if driver.incarnation != process.incarnation {
                 driver = Driver { incarnation: process.incarnation, ..Driver::default() };
             }
@@ -93,7 +92,7 @@ impl Backups {
                     }
                 }
             }
-            self.drivers[node] = driver;
+            self.drivers.insert(node, driver);
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 //! A write sets two keys and appends its number to a list, in one transaction. Nothing is ever deleted. So a site that
 //! lacks a key has lost it, and a list that differs from the keys shows a change that was missed or applied twice.
 
-use super::NODES;
 use super::pair::Pair;
 use crate::network::{Client, Host};
 use protocol::Value;
@@ -18,8 +17,11 @@ const VALUE_BYTES: usize = 96;
 /// What a power loss may cost, by `docs/persistence.md`.
 const WINDOW: Duration = Duration::from_secs(2);
 const AUDIT_PAUSE_MAX: Duration = Duration::from_millis(800);
+
 /// The commands that read all of a site at one moment.
-pub(super) const AUDIT: &str = "MULTI;KEYS w:*;MGET list0 list1 list2;EXEC";
+pub(super) fn audit_commands(pair: &Pair) -> String {
+    pair.sites[0].select_unevicted() + ";MULTI;KEYS w:*;MGET list0 list1 list2;EXEC"
+}
 
 /// The names of keys.
 pub(super) type Keys = BTreeSet<String>;
@@ -29,13 +31,13 @@ fn keys_of(write: u64) -> [String; 2] {
 }
 
 fn write_of(key: &str) -> Option<u64> {
-    key.split(':').nth(1)?.parse().ok()
+    key.strip_prefix("w:")?.split(':').next()?.parse().ok()
 }
 
 fn any_host(pair: &mut Pair) -> Host {
     Host {
         site: pair.network.random.below(2) as usize,
-        node: pair.network.random.below(NODES as u64) as usize,
+        node: pair.network.random.below(pair.nodes() as u64) as usize,
     }
 }
 
@@ -112,7 +114,8 @@ impl Ledger {
             let value: String =
                 (0..VALUE_BYTES / 16).map(|_| format!("{:016x}", pair.network.random.next_u64())).collect();
             let lines = format!(
-                "MULTI;SET {a} {value};SET {b} v EX 99999;APPEND list{} {write},;EXEC",
+                "{};MULTI;SET {a} {value};SET {b} v EX 99999;APPEND list{} {write},;EXEC",
+                pair.sites[0].select_unevicted(),
                 write % LISTS
             );
             writer.awaited = Some((write, client.send(&lines), now));
@@ -131,7 +134,7 @@ impl Ledger {
             let pause = Duration::from_nanos(pair.network.random.below(AUDIT_PAUSE_MAX.as_nanos() as u64));
             let host = any_host(pair);
             let mut client = Client::new(pair.network.connect(host, false));
-            let count = client.send(AUDIT);
+            let count = client.send(&audit_commands(pair));
             let awaited = Some((client, host.site, count, self.held[host.site].clone()));
             self.auditor = Auditor { awaited, next_at: pair.now() + pause };
         }
@@ -176,7 +179,7 @@ impl Ledger {
         }
     }
 
-    /// Checks the reply to an [`AUDIT`], which was sent when the site had to have `due`. Returns the keys.
+    /// Checks the reply to [`audit_commands`], which were sent when the site had to have `due`. Returns the keys.
     pub(super) fn audit(&mut self, site: usize, reply: &[Value], due: &Keys) -> Result<Keys, String> {
         let texts = |value: &Value| match value {
             Value::Array(all) => {

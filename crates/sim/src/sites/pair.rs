@@ -1,7 +1,6 @@
 //! Two simulated clusters that advance in step.
 
 use crate::network::{Host, Network, STEP};
-use crate::setup::Setup;
 use crate::world::World;
 use node::Shared;
 use std::sync::Arc;
@@ -13,9 +12,9 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    pub(super) fn new(setups: [Setup; 2]) -> Pair {
-        let mut sites = setups.map(World::new);
-        Pair { network: Network::new(&mut sites.each_mut()), sites }
+    /// The nodes of each site.
+    pub(super) fn nodes(&self) -> usize {
+        self.sites[0].setup.nodes
     }
 
     pub(super) fn now(&self) -> Mono {

@@ -1,13 +1,11 @@
 //! Two sites with their clients and backups, and the steps that an operator and a bad day take on them.
 
-use super::NODES;
 use super::backups::Backups;
-use super::ledger::{AUDIT, Keys, Ledger};
+use super::ledger::{Keys, Ledger, audit_commands};
 use super::pair::Pair;
 use crate::failover::has_voters;
 use crate::network::{Client, Host, port_of};
 use crate::run::is_settled;
-use crate::setup::Setup;
 use commands::site::Site;
 use protocol::Value;
 use std::sync::Arc;
@@ -18,8 +16,6 @@ use stdx::Mono;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const THINK_TIME_MAX: Duration = Duration::from_millis(400);
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
-/// A simulated link carries a few pieces in each turn. With smaller ones it would carry less than the clients write.
-const PIECE_BYTES: usize = 256;
 
 pub(super) type Outcome<T = ()> = Result<T, String>;
 
@@ -60,28 +56,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(setup: Setup) -> Run {
-        let setup_of = |site: usize| {
-            let usual = Setup::of_seed(setup.seed ^ (site as u64) << 40, NODES);
-            Setup {
-                site,
-                variation: setup.variation,
-                nodes: NODES,
-                partitions: 8 >> site,
-                copies: 2,
-                clients: 0,
-                has_two_sites: true,
-                piece_bytes: usual.piece_bytes.and(Some(PIECE_BYTES)),
-                forward_timeout: Duration::from_secs(5),
-                is_persistent: usual.is_persistent || usual.skews_clocks,
-                syncs_every_second: !usual.is_persistent && usual.skews_clocks,
-                is_unattended: false,
-                crashes_in_raft: false,
-                has_slow_nodes: false,
-                ..usual
-            }
-        };
-        let mut pair = Pair::new([0, 1].map(setup_of));
+    pub(super) fn new(mut pair: Pair) -> Run {
         let mut backups = Backups::default();
         backups.site = pair.network.random.below(2) as usize;
         let (ledger, planned, excuses, event_log, logged) = Default::default();
@@ -101,18 +76,18 @@ impl Run {
     }
 
     pub(super) fn any_host(&mut self, site: usize) -> Host {
-        Host { site, node: self.pair.network.random.below(NODES as u64) as usize }
+        Host { site, node: self.pair.network.random.below(self.pair.nodes() as u64) as usize }
     }
 
     /// The newest agreed state that any running node of a site has.
     pub(super) fn state(&self, site: usize) -> Arc<Site> {
-        let nodes = (0..NODES).filter_map(|node| self.pair.shared(Host { site, node }));
+        let nodes = (0..self.pair.nodes()).filter_map(|node| self.pair.shared(Host { site, node }));
         nodes.max_by_key(|it| it.map().version).map(|it| it.site()).unwrap_or_default()
     }
 
     /// The node that runs a site's link.
     pub(super) fn runner(&self, site: usize) -> Option<Host> {
-        let mut hosts = (0..NODES).map(|node| Host { site, node });
+        let mut hosts = (0..self.pair.nodes()).map(|node| Host { site, node });
         hosts.find(|it| self.pair.shared(*it).is_some_and(|it| it.runs_site_tasks()))
     }
 
@@ -133,7 +108,7 @@ impl Run {
             Fault::RepairLine => (line.is_stalled, line.is_cut) = (false, false),
             Fault::Repair(site) => {
                 sites[site].repair_all();
-                sites[site].start_missing(NODES);
+                sites[site].start_missing(usize::MAX);
             }
         }
     }
@@ -142,7 +117,7 @@ impl Run {
     pub(super) fn kill_together(&mut self, site: usize, count: usize) {
         (0..count).for_each(|node| self.inflict(Fault::Kill(Host { site, node })));
         let (setup, now) = (self.pair.sites[site].setup, self.pair.now());
-        let (is_source, is_total) = (site == self.source, count == NODES);
+        let (is_source, is_total) = (site == self.source, count == self.pair.nodes());
         // A standby that has lost some of its keys shows none until it has all again.
         self.excuses[site] = Excuse {
             last_copies: !setup.is_persistent,
@@ -237,10 +212,11 @@ impl Run {
 
     /// An operator's command. The inner error is its error reply, or says that there was none.
     pub(super) fn order(&mut self, site: usize, line: &str) -> Outcome<Outcome> {
-        let running = (0..NODES).filter(|node| self.pair.sites[site].machines[*node].process.is_some());
+        let running =
+            (0..self.pair.nodes()).filter(|node| self.pair.sites[site].machines[*node].process.is_some());
         let running: Vec<usize> = running.collect();
         let node = running
-            .get(self.pair.network.random.below(NODES as u64) as usize % running.len().max(1))
+            .get(self.pair.network.random.below(self.pair.nodes() as u64) as usize % running.len().max(1))
             .copied();
         let reply = match self.ask(Host { site, node: node.unwrap_or(0) }, line)? {
             Some(Value::Error(text)) => Err(text.escape_ascii().to_string()),
@@ -259,7 +235,7 @@ impl Run {
     /// Checks that a site has all that it must, and returns its keys; `None` if it serves no reads now.
     pub(super) fn audit(&mut self, site: usize) -> Outcome<Option<Keys>> {
         let (host, due) = (self.any_host(site), self.ledger.held[site].clone());
-        match self.ask(host, AUDIT)? {
+        match self.ask(host, &audit_commands(&self.pair))? {
             Some(Value::Array(reply)) => self.ledger.audit(site, &reply, &due).map(Some),
             _ => Ok(None),
         }
@@ -272,7 +248,10 @@ impl Run {
         let members = |run: &Run| run.pair.sites[site].invariants.newest.members.clone();
         loop {
             self.until(&format!("site {site} settles"), |run| {
-                is_settled(&mut run.pair.sites[site], NODES) && has_voters(&run.pair.sites[site])
+                let world = &mut run.pair.sites[site];
+                world.start_missing(usize::MAX);
+                world.forget_wiped();
+                is_settled(world, world.setup.nodes) && has_voters(world)
             })?;
             let before = members(self);
             self.work(Duration::from_millis(300))?;
@@ -281,21 +260,6 @@ impl Run {
                 return Ok(());
             }
         }
-    }
-
-    /// Starts both sites, with the second as the standby of the first.
-    pub(super) fn begin(&mut self) -> Outcome {
-        for site in 0..2 {
-            self.log(&format!("{:?}", self.pair.sites[site].setup));
-        }
-        self.inflict(Fault::Repair(1));
-        self.heal(0).and_then(|()| self.heal(1))?;
-        self.ledger.think_time_max = Some(THINK_TIME_MAX / 10);
-        self.work(Duration::from_millis(500))?;
-        self.ledger.think_time_max = Some(THINK_TIME_MAX);
-        let address = self.address_of(0);
-        self.replace_keys(1, &format!("REPLICAOF {address}"))?;
-        self.await_equal()
     }
 
     /// Gives the operator's word that a site may replace its keys, and waits until it follows.

@@ -5,10 +5,13 @@ mod promotion;
 use super::run::{Fault, Outcome, Run};
 use super::*;
 use crate::machine::index_of;
-use crate::network::{Client, Host, port_of};
+use crate::network::{Client, Host, Network, port_of};
+use crate::setup::Setup;
 use protocol::Value;
 use stdx::planted::fails_with;
 
+/// The nodes of each site.
+const NODES: usize = 3;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The `appendfsync` of both sites.
@@ -19,19 +22,46 @@ enum Log {
     Always,
 }
 
-/// A source and its standby.
-fn linked(log: Log) -> Run {
-    let mut run = Run::new(Setup::of_seed(1, NODES));
-    for world in &mut run.pair.sites {
-        (world.setup.is_persistent, world.setup.syncs_every_second, world.setup.workers) =
-            (log != Log::Off, log == Log::EverySecond, 1);
-        world.setup.piece_bytes = None;
-    }
+/// Two sites whose nodes do not run yet.
+fn unstarted(log: Log) -> Run {
+    let mut sites = [0, 1].map(|site| {
+        World::new(Setup {
+            site,
+            partitions: 8 >> site,
+            copies: 2,
+            workers: 1,
+            clients: 0,
+            switches_sites: true,
+            piece_bytes: None,
+            is_persistent: log != Log::Off,
+            syncs_every_second: log == Log::EverySecond,
+            ..Setup::for_one_part(1 ^ (site as u64) << 40, NODES)
+        })
+    });
+    let mut run = Run::new(Pair { network: Network::new(&mut sites.each_mut()), sites });
     (run.pair.network.line.delay, run.pair.network.line.bytes_per_step, run.backups.site) =
         (Duration::from_millis(5), 1 << 16, 0);
     run.pair.network.load_bytes_per_step = 1 << 16;
-    assert_eq!(run.begin(), Ok(()), "{}", run.event_log.join("\n"));
     run
+}
+
+/// A source and its standby.
+fn linked(log: Log) -> Run {
+    let mut run = unstarted(log);
+    assert_eq!(begin(&mut run), Ok(()), "{}", run.event_log.join("\n"));
+    run
+}
+
+/// Starts both sites, with the second as the standby of the first.
+fn begin(run: &mut Run) -> Outcome {
+    run.inflict(Fault::Repair(1));
+    run.heal(0).and_then(|()| run.heal(1))?;
+    run.ledger.think_time_max = Some(THINK_TIME_MAX / 10);
+    run.work(Duration::from_millis(500))?;
+    run.ledger.think_time_max = Some(THINK_TIME_MAX);
+    let address = run.address_of(0);
+    run.replace_keys(1, &format!("REPLICAOF {address}"))?;
+    run.await_equal()
 }
 
 fn check(log: Log, play: impl FnOnce(&mut Run) -> Outcome) {
@@ -92,21 +122,16 @@ fn overrun(run: &mut Run, meanwhile: impl FnOnce(&mut Run) -> Outcome) -> Outcom
 
 #[test]
 fn random_episodes_lose_nothing() {
-    // In 693 a transaction of the link is aborted. In 740 a node that has hung returns during a promotion.
-    // In 946 the promotion of a FAILOVER ends while the former source connects.
-    for seed in [693, 740, 946] {
-        let report = simulate(Setup::of_seed(seed, NODES));
-        assert_eq!(report.violations, [""; 0], "seed {seed}: {}", report.event_log.join("\n"));
+    for log in [Log::Off, Log::EverySecond, Log::Always] {
+        check(log, |run| (0..EPISODES).try_for_each(|_| episode(run)));
     }
 }
 
 #[test]
 fn a_source_without_a_lineage_is_judged_by_the_keys_of_all_its_nodes() -> Outcome {
-    let mut run = Run::new(Setup::of_seed(1, NODES));
-    let source = &mut run.pair.sites[0].setup;
-    (source.has_previous_level, source.is_persistent) = (true, false);
-    run.pair.sites[1].setup.has_previous_level = true;
-    run.begin()?;
+    let mut run = unstarted(Log::Off);
+    run.pair.sites.iter_mut().for_each(|it| it.setup.has_previous_level = true);
+    begin(&mut run)?;
     fill(&mut run, 0..1_000, 16)?;
     await_size(&mut run)?;
     overrun(&mut run, |run| fill(run, 1_000..1_100, 16))?;

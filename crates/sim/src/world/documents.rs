@@ -98,10 +98,22 @@ impl World {
         let is_full =
             learners.map(|(id, primary, learner)| lacks_room(id, primary, learner)).min() == Some(Some(true));
         if is_full {
-            self.log_event("copies do not fit: maxmemory is doubled");
-            self.machines.iter_mut().for_each(|machine| machine.limit_memory(2 * machine.memory.0));
+            self.log_event("copies do not fit");
+            self.double_memory();
         }
         is_full
+    }
+
+    /// Doubles `maxmemory`, also at the standby.
+    pub(super) fn double_memory(&mut self) {
+        self.log_event("maxmemory is doubled");
+        self.machines.iter_mut().for_each(|machine| machine.limit_memory(2 * machine.memory.0));
+        self.followers.iter_mut().flat_map(|it| &mut it.standby).for_each(World::double_memory);
+    }
+
+    /// Whether the nodes have no limit, or may evict any key of database 0.
+    pub(crate) fn takes_any_write(&self) -> bool {
+        self.setup.eviction.is_none_or(|it| it.name().starts_with("allkeys"))
     }
 
     fn call_for_documents(&mut self, node: usize, pipeline: &[CommandLine]) -> Result<Vec<Value>, String> {

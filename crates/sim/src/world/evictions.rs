@@ -25,8 +25,9 @@ impl World {
 
     fn may_evict(&self, node: usize, db: u8, key: &str) -> bool {
         let documents = &self.multi_key.documents;
-        let is_standby = self.setup.site > 0;
+        let is_standby = self.machines[node].process.iter().any(|it| it.shared.site().source.is_some());
         !is_standby
+            && db != super::loaders::UNEVICTED_DB
             && match (documents.rules_of(db), self.machines[node].memory.1) {
                 (Some(rules), _) => !rules.contains("noeviction"),
                 (None, Policy::Evict(Scope::Volatile, _)) => {

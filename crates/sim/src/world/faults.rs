@@ -392,7 +392,7 @@ impl World {
     }
 
     /// Asks a node to raise the feature level, if that is held back.
-    fn finalize(&mut self, node: usize) -> bool {
+    pub(crate) fn finalize(&mut self, node: usize) -> bool {
         let is_held = self.invariants.newest.feature_level() < cluster::FeatureLevel::LATEST;
         let Some(process) = self.machines[node].awake().filter(|_| is_held) else { return false };
         let control = process.control.clone();

@@ -30,7 +30,7 @@ const DIGEST: &str = "local\tk=KEYS[1]\tlocal\tt=redis.call('TYPE',k).ok\t\
 
 pub(super) struct Followers {
     network: Network,
-    standby: Option<World>,
+    pub(super) standby: Option<World>,
     backup: Option<Download>,
     /// When that backup was asked for, or else when the next is due.
     backup_at: Mono,
@@ -44,7 +44,15 @@ impl World {
             return Ok(());
         }
         let mut standby = setup.has_standby.then(|| {
-            World::new(Setup { seed: setup.seed ^ 1 << 40, site: 1, is_unattended: false, ..setup })
+            // Fewer partitions would fill limited nodes too unevenly.
+            let partitions = setup.partitions >> u8::from(setup.eviction.is_none());
+            World::new(Setup {
+                seed: setup.seed ^ 1 << 40,
+                site: 1,
+                partitions,
+                is_unattended: false,
+                ..setup
+            })
         });
         let mut network = Network::new(&mut self.and(&mut standby));
         network.line.bytes_per_step += LINE_BYTES_MIN;
@@ -59,8 +67,14 @@ impl World {
         Ok(())
     }
 
+    /// Hands the standby and the line over to a caller that drives both sites itself.
+    pub(crate) fn take_standby(&mut self) -> Option<(World, Network)> {
+        let Followers { standby, network, .. } = *self.followers.take()?;
+        Some((standby?, network))
+    }
+
     pub(super) fn step_followers(&mut self) {
-        let mut followers = self.followers.take().expect("they have begun");
+        let Some(mut followers) = self.followers.take() else { return };
         if let Some(standby) = &mut followers.standby {
             standby.advance_to(self.now);
             if self.makes_faults && !standby.makes_faults {
@@ -90,7 +104,10 @@ impl World {
             let violation = outcome.ok().and_then(|it| self.check_backup(&it, followers.backup_at).err());
             self.multi_key.violations.extend(violation);
             (followers.backup, followers.backup_at) = (None, self.now + BACKUP_PAUSE);
-        } else if followers.backup.is_none() && self.now >= followers.backup_at && !self.clients.are_idle {
+        } else if followers.backup.is_none()
+            && self.now >= followers.backup_at
+            && (!self.clients.are_idle || self.multi_key.runs_documents)
+        {
             let node = self.random.below(self.machines.len() as u64) as usize;
             followers.backup = Some(Download::begin(&followers.network, Host { site: 0, node }));
             followers.backup_at = self.now;

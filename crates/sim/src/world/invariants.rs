@@ -127,8 +127,10 @@ impl World {
                 let [(a, here), (b, there)] = pair else { continue };
                 if here != there {
                     let different = here.iter().filter(|effect| !there.contains(effect));
-                    let different =
-                        different.chain(there.iter().filter(|effect| !here.contains(effect))).next();
+                    let different = different
+                        .chain(there.iter().filter(|effect| !here.contains(effect)))
+                        .next()
+                        .map(|it| it.escape_ascii().to_string());
                     self.invariants
                         .report(format!("nodes {a} and {b} differ in partition {partition}: {different:?}"));
                 }
@@ -138,16 +140,21 @@ impl World {
 }
 
 /// Everything a node has of a partition, in an order that does not depend on how it came there.
-fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
+fn content(shared: &Shared, partition: PartitionId) -> Vec<Vec<u8>> {
     let pieces = match shared.copy_partition(partition) {
         Ok(pieces) => pieces,
-        Err(missing) => return vec![format!("{missing:?}")],
+        Err(missing) => return vec![format!("{missing:?}").into_bytes()],
     };
     let effects = pieces.iter().flat_map(|piece| effect::decode(piece));
     // Replicas learn only roughly when keys were used.
     let effects = effects
         .filter(|it| !matches!(it, Ok(effect::Effect::Metadata { kind: effect::Metadata::KeyUses, .. })));
-    let mut effects: Vec<String> = effects.map(|effect| format!("{effect:?}")).collect();
+    let encoded = |effect: effect::Effect<'_>| {
+        let mut record = effect::RecordBuilder::new();
+        record.push(&effect);
+        record.take()
+    };
+    let mut effects: Vec<_> = effects.map(|it| encoded(it.expect("nodes write valid effects"))).collect();
     effects.sort_unstable();
     effects
 }

@@ -58,6 +58,8 @@ pub(crate) struct MultiKeyClients {
     workload: Workload,
     /// All clients run the time workload, whether or not the others are idle.
     pub(crate) runs_timed: bool,
+    /// The clients of the documents work, whether or not the others are idle.
+    pub(crate) runs_documents: bool,
     pub(crate) timed: Timed,
     pub(crate) documents: Documents,
     /// Of the time workload and the documents.
@@ -75,6 +77,7 @@ impl MultiKeyClients {
             workloads: Workloads::new(!setup.seed, setup.one_slot_share),
             workload: Workload::Generic,
             runs_timed: false,
+            runs_documents: false,
             timed: Timed::new(setup.seed),
             documents: Documents::new(setup.seed, setup.documents.unwrap_or_default()),
             violations: Vec::new(),
@@ -136,7 +139,7 @@ impl World {
     /// Every client that does not wait begins a few operations; one that has waited too long gives up.
     pub(crate) fn burst(&mut self, repeats: bool) {
         let are_idle = self.clients.are_idle && !self.multi_key.runs_timed;
-        if are_idle && self.multi_key.are_done() {
+        if are_idle && !self.multi_key.runs_documents && self.multi_key.are_done() {
             return;
         }
         if self.multi_key.runs_timed && self.random.chance(SKEWS) {
@@ -147,7 +150,7 @@ impl World {
         for number in 0..self.multi_key.sessions.len() {
             let session = &self.multi_key.sessions[number];
             let is_free = session.awaited == 0;
-            if is_free && are_idle {
+            if is_free && are_idle && !(self.multi_key.runs_documents && number >= CLIENTS) {
                 continue;
             }
             let reconnects = is_free && (session.connection.is_none() || self.random.chance(RECONNECTS));
@@ -178,7 +181,7 @@ impl World {
         let session = &mut clients.sessions[number];
         if session.awaited == 0
             && session.operations_left > 0
-            && (clients.runs_timed || !self.clients.are_idle)
+            && (clients.runs_timed || clients.runs_documents && number >= CLIENTS || !self.clients.are_idle)
         {
             session.operations_left -= 1;
             let pipeline = match number {

@@ -16,7 +16,7 @@ pub(crate) struct Verdict {
 
 impl World {
     /// From now on, acknowledged writes may be lost.
-    pub(super) fn allow_loss(&mut self) {
+    pub(crate) fn allow_loss(&mut self) {
         if !self.may_have_lost() {
             self.log_event("acknowledged writes may be lost from here on");
             self.verdict_before_loss = Some(self.take_verdict());
