@@ -14,12 +14,13 @@ mod hot_keys;
 pub(crate) mod wire;
 pub(crate) mod worker;
 
-use crate::base::local_call;
+use crate::base::{Subscriber, local_call};
 use crate::observation::base::log_arguments;
 use crate::observation::big_keys::BigKeys;
 use crate::observation::delays::Delays;
 use crate::observation::hot_key_tracking::Tracking;
 use crate::observation::hot_keys::HotKeys;
+use crate::shared::Mail;
 use crate::shared::local_node::LocalNode;
 use commands::Args;
 use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
@@ -50,6 +51,8 @@ pub(crate) struct Telemetry {
     /// By [`CommandLog`].
     pub(crate) logs: [Mutex<Log>; 3],
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
+    /// The clients that have run MONITOR.
+    pub(crate) monitors: Mutex<Vec<Subscriber>>,
     pub(crate) delays: Mutex<Delays>,
     /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
     pub(crate) hot_keys: Vec<CachePadded<Mutex<HotKeys>>>,
@@ -63,12 +66,23 @@ impl Telemetry {
         Telemetry {
             node: Arc::clone(node),
             latency_events: Mutex::default(),
+            monitors: Mutex::default(),
             delays: Mutex::default(),
             hot_keys: (0..=node.config.workers).map(|_| CachePadded::default()).collect(),
             logs: Default::default(),
             reads_outside: CachePadded::default(),
             tracking: Mutex::default(),
             big_keys: Mutex::default(),
+        }
+    }
+
+    /// Sends a line to all MONITOR clients.
+    #[cold]
+    pub(crate) fn show_to_all(&self, line: Vec<u8>) {
+        let (line, monitors): (Arc<[u8]>, Vec<Subscriber>) = (line.into(), self.monitors.lock().clone());
+        for Subscriber { worker, connection } in monitors {
+            // By mail even to the worker that shows it, whose connection may be in use now.
+            self.node.post(usize::from(worker), Mail::Monitor(connection, Arc::clone(&line)));
         }
     }
 

@@ -70,6 +70,7 @@ use self::route::reroute::time_out_forwards;
 use self::route::retry::retry_deferred;
 use self::route::site::{Waiter, advance_site, follow_site};
 use self::route::stores::{advance_stores, follow_stores};
+use self::route::subjects::with_feeder;
 use self::scripts::ScriptRuns;
 use self::send::Sender;
 use self::session::watch::maintain_watches;
@@ -213,10 +214,10 @@ impl Worker {
         self.sender().send_messages();
         settle(self);
         if !self.backups.is_empty() {
-            advance_backups(self);
+            with_feeder(self, advance_backups);
         }
         if !self.feeds.is_empty() {
-            advance_feeds(self);
+            with_feeder(self, advance_feeds);
         }
         if self.env.memory.store_limits.exist() {
             self.enforcer.keep_store_limits(&self.env, &mut self.queues);
@@ -239,7 +240,7 @@ impl Worker {
         self.notifier().spread_changes();
         if !self.queues.observer.monitor.is_empty() {
             let awaits = |conn_id, slot| self.clients.get(conn_id).is_some_and(|it| it.awaits(slot));
-            self.queues.observer.monitor.show_ready(&self.env.shared, awaits);
+            self.queues.observer.monitor.show_ready(&self.env.shared.telemetry, awaits);
         }
         start_queued_fan_outs(self);
         self.sender().send_subscription_changes();

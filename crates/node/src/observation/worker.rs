@@ -143,7 +143,7 @@ impl Observer {
             self.note(request, Note::Slow(call));
         }
         for line in calls.lines.drain(..) {
-            self.monitor.add_call(&env.shared, request, line);
+            self.monitor.add_call(&env.shared.telemetry, request, line);
         }
     }
 

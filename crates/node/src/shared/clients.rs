@@ -3,13 +3,12 @@
 pub(crate) mod pause;
 
 use self::pause::Pauses;
-use crate::base::{SlabId, Subscriber};
+use crate::base::SlabId;
+use crate::shared::Shared;
 use crate::shared::shortcuts::Reason;
-use crate::shared::{Mail, Shared};
 use commands::host::ClientInfo;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::hash::mix64;
 use stdx::{Mono, NodeId};
@@ -37,8 +36,6 @@ pub(crate) struct ClientRegistry {
     /// Whether any partition may have blocked clients.
     pub(crate) has_blocked: AtomicBool,
     pub(crate) pauses: Mutex<Pauses>,
-    /// MONITOR clients.
-    pub(crate) monitors: Mutex<Vec<Subscriber>>,
 }
 
 impl ClientRegistry {
@@ -75,16 +72,5 @@ impl Shared {
     #[inline]
     pub(crate) fn is_monitored(&self) -> bool {
         self.node.shortcuts.has(Reason::Monitored)
-    }
-
-    /// Sends a line to all MONITOR clients.
-    #[cold]
-    pub(crate) fn show_to_all(&self, line: Vec<u8>) {
-        let (line, monitors): (Arc<[u8]>, Vec<Subscriber>) =
-            (line.into(), self.clients.monitors.lock().clone());
-        for Subscriber { worker, connection } in monitors {
-            // By mail even to the worker that shows it, whose connection may be in use now.
-            self.node.post(usize::from(worker), Mail::Monitor(connection, Arc::clone(&line)));
-        }
     }
 }

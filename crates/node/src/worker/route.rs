@@ -24,6 +24,7 @@ mod scan;
 pub(crate) mod scatter;
 pub(crate) mod site;
 pub(crate) mod stores;
+pub(crate) mod subjects;
 
 use self::blocking::attempt_blocking;
 use self::fan_out::send_to_node;
@@ -32,9 +33,9 @@ use self::metadata::attempt_agreed;
 use self::redirect::{answers_as_shard, partitions_for};
 use self::scan::attempt_scan;
 use self::scatter::{scatter_nodes, scatter_partitions};
+use self::subjects::attempt_search;
 use crate::base::{CLUSTER_DOWN, Counter, NO_QUORUM, Owner, SlabId};
 use crate::partition::Refusal;
-use crate::search::worker::route::attempt_search;
 use crate::shared::Destination;
 use crate::transaction::worker::scheduling::Hints;
 use crate::wire::{Request, Route, Scope};

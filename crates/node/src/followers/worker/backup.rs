@@ -3,26 +3,21 @@
 //! A transaction takes shared locks on all partitions, begins a checkpoint in each, and ends. This worker then
 //! fetches chunks from every node, one at a time from each, as fast as the client reads them.
 
+use super::{Feeder, FeederRequest};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::followers::wire::backup::Wishes;
 use crate::followers::wire::backup::{Begun, Chunk, Order};
-use crate::transaction::worker::scheduling::Hints;
 use crate::wire::Message;
-use crate::worker::Worker;
 use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer;
 use crate::worker::env::Env;
 use crate::worker::fan_out::then::Then;
 use crate::worker::queues::Flush;
-use crate::worker::request::{Invocation, Outcome, new_meta};
-use crate::worker::route::fan_out::send_to_node;
-use commands::Args;
 use commands::follower::Capabilities;
 use commands::server::sync::{NO_SYNC, SyncOptions};
 use commands::session::ReplyMode;
 use protocol::{Reply, Version};
 use rdb::backup::{self as file, Checksum};
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -170,16 +165,16 @@ impl Backup {
 
 /// Runs SYNC. Returns whether it has failed, or `None` if it has to wait for earlier replies.
 pub(crate) fn begin_backup(
-    worker: &mut Worker,
+    feeder: &mut Feeder<'_>,
     conn_id: SlabId,
     connection: &mut Connection,
     mode: ReplyMode,
 ) -> Option<bool> {
     let options = connection.session.sync;
     if let Some(refusal) =
-        refusal_of_sync(&worker.env, connection).or((!options.is_rdb_only).then_some(NO_SYNC))
+        refusal_of_sync(feeder.env, connection).or((!options.is_rdb_only).then_some(NO_SYNC))
     {
-        return answer(&worker.env, connection, Err(refusal), mode);
+        return answer(feeder.env, connection, Err(refusal), mode);
     }
     if !connection.is_direct() {
         return None;
@@ -188,13 +183,13 @@ pub(crate) fn begin_backup(
     connection.await_reply(true, false);
     if !options.is_functions_only {
         tracing::info!(client = connection.session.addr, "backup started");
-        worker.env.shared.backups.stats.lock().in_progress += 1;
+        feeder.env.shared.backups.stats.lock().in_progress += 1;
     }
-    start(worker, conn_id, options, Purpose::File { slot });
+    start(feeder, conn_id, options, Purpose::File { slot });
     Some(false)
 }
 
-pub(super) fn start(worker: &mut Worker, conn_id: SlabId, options: SyncOptions, purpose: Purpose) {
+pub(super) fn start(feeder: &mut Feeder<'_>, conn_id: SlabId, options: SyncOptions, purpose: Purpose) {
     let mut wishes = Wishes { is_for_valkey: options.is_valkey, ..Wishes::default() };
     match purpose {
         Purpose::File { .. } => {}
@@ -203,7 +198,7 @@ pub(super) fn start(worker: &mut Worker, conn_id: SlabId, options: SyncOptions, 
             (wishes.follower, wishes.whole_json) = (Some(follower), whole_json);
         }
     }
-    let random = &mut worker.env.random;
+    let random = &mut feeder.env.random;
     let mut backup = Backup {
         connection: conn_id,
         purpose,
@@ -215,80 +210,82 @@ pub(super) fn start(worker: &mut Worker, conn_id: SlabId, options: SyncOptions, 
         is_within_value: false,
         checksum: Checksum::default(),
         replies: Vec::new(),
-        progress_at: worker.env.now,
-        keep_at: worker.env.now + KEEP_PERIOD,
+        progress_at: feeder.env.now,
+        keep_at: feeder.env.now + KEEP_PERIOD,
     };
     if options.is_functions_only {
         backup.replies.push((None, b"*0\r\n".to_vec()));
     } else {
-        let command = commands::table::lookup(b"sync").expect("it is in the table");
-        let argv = [&b"sync"[..], &wishes.behind(&backup.end_mark)];
-        let mut out = Vec::new();
-        let meta = new_meta(&worker.env, 0, Version::Resp2);
-        let reply_to = reply_to_backup(worker, conn_id, None);
-        let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
-        if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out) == Outcome::Ready
-        {
-            worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
-        }
+        let reply_to = reply_to_backup(feeder, conn_id, None);
+        feeder.requests.push((FeederRequest::Checkpoints(wishes.behind(&backup.end_mark)), reply_to));
     }
-    worker.backups.running.push(backup);
-    worker.queues.go_on_next_turn(Flush::Connection(conn_id));
+    feeder.backups.running.push(backup);
+    feeder.queues.go_on_next_turn(Flush::Connection(conn_id));
 }
 
 /// Takes a reply for the backup of this connection.
-pub(crate) fn backup_answered(worker: &mut Worker, connection: SlabId, from: Option<NodeId>, reply: Vec<u8>) {
-    if let Some(backup) = worker.backups.running.iter_mut().find(|backup| backup.connection == connection) {
+pub(crate) fn backup_answered(
+    feeder: &mut Feeder<'_>,
+    connection: SlabId,
+    from: Option<NodeId>,
+    reply: Vec<u8>,
+) {
+    if let Some(backup) = feeder.backups.running.iter_mut().find(|backup| backup.connection == connection) {
         backup.replies.push((from, reply));
-        worker.queues.go_on_next_turn(Flush::Connection(connection));
+        feeder.queues.go_on_next_turn(Flush::Connection(connection));
     }
 }
 
 /// Advances every backup by at most one chunk of each node.
 #[cold]
-pub(crate) fn advance_backups(worker: &mut Worker) {
-    for mut backup in std::mem::take(&mut worker.backups.running) {
-        let connection = worker.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
+pub(crate) fn advance_backups(feeder: &mut Feeder<'_>) {
+    for mut backup in std::mem::take(&mut feeder.backups.running) {
+        let connection = feeder.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
         let written = connection
             .ok_or_else(|| "the client has disconnected".to_owned())
-            .and_then(|connection| backup.write(&worker.env, connection));
+            .and_then(|connection| backup.write(feeder.env, connection));
         if written == Ok(true) {
-            worker.clients.flush_now(&mut worker.queues, backup.connection);
+            feeder.clients.flush_now(feeder.queues, backup.connection);
         }
         if written.is_err() || (backup.has_begun && backup.sources.is_empty()) {
-            end_backup(worker, &backup, written.err());
+            end_backup(feeder, &backup, written.err());
             continue;
         }
-        let is_keep_due = worker.env.now >= backup.keep_at;
+        let is_keep_due = feeder.env.now >= backup.keep_at;
         if is_keep_due {
-            backup.keep_at = worker.env.now + KEEP_PERIOD;
+            backup.keep_at = feeder.env.now + KEEP_PERIOD;
         }
         for source in &mut backup.sources {
             if !std::mem::replace(&mut source.is_asked, true) {
-                let reply_to = reply_to_backup(worker, backup.connection, Some(source.begun.node));
-                order_checkpoint(worker, &source.begun, Order::Read, reply_to);
+                let reply_to = reply_to_backup(feeder, backup.connection, Some(source.begun.node));
+                order_checkpoint(feeder, &source.begun, Order::Read, reply_to);
             } else if is_keep_due {
-                order_checkpoint(worker, &source.begun, Order::Keep, worker.env.discarded_reply());
+                order_checkpoint(feeder, &source.begun, Order::Keep, feeder.env.discarded_reply());
             }
         }
-        worker.backups.running.push(backup);
+        feeder.backups.running.push(backup);
     }
 }
 
-fn reply_to_backup(worker: &mut Worker, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
+fn reply_to_backup(feeder: &mut Feeder<'_>, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
     let then = Then::Backup { connection, from };
-    let op = worker.fan_outs.begin(worker.env.discarded_reply(), Version::Resp2, then, 1);
-    worker.env.reply_to(Owner::FanOut(op), 0)
+    let op = feeder.fan_outs.begin(feeder.env.discarded_reply(), Version::Resp2, then, 1);
+    feeder.env.reply_to(Owner::FanOut(op), 0)
 }
 
-fn order_checkpoint(worker: &mut Worker, &Begun { node, id, .. }: &Begun, order: Order, reply_to: ReplyTo) {
+fn order_checkpoint(
+    feeder: &mut Feeder<'_>,
+    &Begun { node, id, .. }: &Begun,
+    order: Order,
+    reply_to: ReplyTo,
+) {
     let message = Message::Backup { order, checkpoint: id };
-    send_to_node(worker, node, Cow::Owned(message), reply_to, worker.env.deadline());
+    feeder.requests.push((FeederRequest::ToNode(node, message), reply_to));
 }
 
-fn end_backup(worker: &mut Worker, backup: &Backup, failure: Option<String>) {
+fn end_backup(feeder: &mut Feeder<'_>, backup: &Backup, failure: Option<String>) {
     for source in &backup.sources {
-        order_checkpoint(worker, &source.begun, Order::Abandon, worker.env.discarded_reply());
+        order_checkpoint(feeder, &source.begun, Order::Abandon, feeder.env.discarded_reply());
     }
     let mut last = Vec::new();
     match &failure {
@@ -302,25 +299,25 @@ fn end_backup(worker: &mut Worker, backup: &Backup, failure: Option<String>) {
     }
     let Purpose::File { slot } = backup.purpose else {
         if let (Purpose::Sync { .. }, Some(connection)) =
-            (&backup.purpose, worker.clients.get_mut(backup.connection))
+            (&backup.purpose, feeder.clients.get_mut(backup.connection))
         {
             match backup.has_begun {
                 true => backup.options.write(&last, &mut connection.output),
                 false => connection.output.append(&mut last),
             }
-            worker.clients.flush_now(&mut worker.queues, backup.connection);
+            feeder.clients.flush_now(feeder.queues, backup.connection);
         }
         let cuts = backup.cuts.iter().map(|(_, cut)| *cut).collect();
-        return worker.backups.ended.push((backup.connection, failure.map_or(Ok(cuts), Err)));
+        return feeder.backups.ended.push((backup.connection, failure.map_or(Ok(cuts), Err)));
     };
-    if let Some(connection) = worker.clients.get_mut(backup.connection) {
+    if let Some(connection) = feeder.clients.get_mut(backup.connection) {
         connection.closing = true;
-        connection.killed |= worker.env.now > backup.progress_at + STALL_MAX;
+        connection.killed |= feeder.env.now > backup.progress_at + STALL_MAX;
     }
-    let reply_to = worker.env.reply_to(Owner::Connection(backup.connection), slot);
-    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(last)));
+    let reply_to = feeder.env.reply_to(Owner::Connection(backup.connection), slot);
+    feeder.queues.deliveries.push_back((reply_to, Delivery::Bytes(last)));
     if !backup.options.is_functions_only {
-        count_backup(&worker.env, failure);
+        count_backup(feeder.env, failure);
     }
 }
 

@@ -9,6 +9,7 @@ mod batch;
 mod stream;
 
 use self::batch::{Batch, Outcome};
+use super::{Feeder, FeederRequest};
 use crate::base::{Owner, SlabId};
 use crate::cuts::clock::CUT_PERIOD;
 use crate::followers::wire::feed::Pull;
@@ -19,14 +20,12 @@ use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer;
 use crate::worker::env::Env;
 use crate::worker::fan_out::then::Then;
-use crate::worker::route::fan_out::send_to_node;
-use crate::worker::{Flush, Worker};
+use crate::worker::queues::Flush;
 use commands::Args;
 use commands::follower::Capabilities;
 use commands::server::sync::SyncOptions;
 use commands::session::ReplyMode;
 use protocol::{Version, encode_command};
-use std::borrow::Cow;
 use std::time::Duration;
 use stdx::Mono;
 
@@ -99,14 +98,14 @@ impl Feeds {
 
 /// Runs PSYNC. Returns whether it has failed, or `None` if it has to wait for earlier replies.
 pub(crate) fn begin_feed(
-    worker: &mut Worker,
+    feeder: &mut Feeder<'_>,
     conn_id: SlabId,
     connection: &mut Connection,
     args: Args<'_>,
     mode: ReplyMode,
 ) -> Option<bool> {
-    let env = &worker.env;
-    let is_fed = worker.feeds.0.iter().any(|feed| feed.connection == conn_id);
+    let env = &*feeder.env;
+    let is_fed = feeder.feeds.0.iter().any(|feed| feed.connection == conn_id);
     let refusal = backup::refusal_of_sync(env, connection)
         .or((env.routing.map.feature_level() < cluster::FeatureLevel::V0_2)
             .then_some(crate::base::errors::TOO_NEW))
@@ -140,7 +139,7 @@ pub(crate) fn begin_feed(
         known.offsets.retain(|(end, _)| Some(*end) == offset && args.at(1) == known.replid.as_bytes());
         known.offsets.back().map(|(_, cuts)| cuts.clone())
     });
-    worker.feeds.0.push(Feed {
+    feeder.feeds.0.push(Feed {
         connection: conn_id,
         client: session.id,
         is_own: session.is_loader,
@@ -193,32 +192,32 @@ fn first_pull(follower: u64, after: Vec<u64>) -> Pull {
 }
 
 /// All nodes have replied to a pull, or will not.
-pub(crate) fn pull_answered(worker: &mut Worker, connection: SlabId, replies: Vec<Vec<u8>>) {
-    if let Some(feed) = worker.feeds.0.iter_mut().find(|feed| feed.connection == connection) {
+pub(crate) fn pull_answered(feeder: &mut Feeder<'_>, connection: SlabId, replies: Vec<Vec<u8>>) {
+    if let Some(feed) = feeder.feeds.0.iter_mut().find(|feed| feed.connection == connection) {
         feed.replies = Some(replies);
-        worker.queues.go_on_next_turn(Flush::Connection(connection));
+        feeder.queues.go_on_next_turn(Flush::Connection(connection));
     }
 }
 
 #[cold]
-pub(crate) fn advance_feeds(worker: &mut Worker) {
-    for mut feed in std::mem::take(&mut worker.feeds.0) {
-        match feed.advance(worker) {
-            Ok(()) => worker.feeds.0.push(feed),
-            Err(reason) => feed.end(worker, &reason),
+pub(crate) fn advance_feeds(feeder: &mut Feeder<'_>) {
+    for mut feed in std::mem::take(&mut feeder.feeds.0) {
+        match feed.advance(feeder) {
+            Ok(()) => feeder.feeds.0.push(feed),
+            Err(reason) => feed.end(feeder, &reason),
         }
     }
-    worker.backups.ended.clear();
+    feeder.backups.ended.clear();
 }
 
 impl Feed {
-    fn advance(&mut self, worker: &mut Worker) -> Result<(), String> {
-        if self.lineage != present_lineage(&worker.env) && !stdx::planted("feed-across-a-loss") {
+    fn advance(&mut self, feeder: &mut Feeder<'_>) -> Result<(), String> {
+        if self.lineage != present_lineage(feeder.env) && !stdx::planted("feed-across-a-loss") {
             return Err("this cluster has lost keys, or has changed its role or feature level".to_owned());
         }
-        self.advance_sync(worker)?;
-        let env = &worker.env;
-        let connection = worker
+        self.advance_sync(feeder)?;
+        let env = &*feeder.env;
+        let connection = feeder
             .clients
             .get_mut(self.connection)
             .filter(|it| !it.is_gone && !it.killed)
@@ -234,14 +233,14 @@ impl Feed {
             self.keep_alive(env, &mut connection.output);
         }
         if connection.output.len() > before {
-            worker.clients.flush_now(&mut worker.queues, self.connection);
+            feeder.clients.flush_now(feeder.queues, self.connection);
         }
         if has_room
             && !self.is_asked
             && env.now >= self.pull_at
             && matches!(self.stage, Stage::Resuming | Stage::Streaming)
         {
-            self.ask(worker);
+            self.ask(feeder);
         }
         Ok(())
     }
@@ -255,11 +254,11 @@ impl Feed {
     }
 
     /// Begins the next step of a full sync, if the last has ended.
-    fn advance_sync(&mut self, worker: &mut Worker) -> Result<(), String> {
+    fn advance_sync(&mut self, feeder: &mut Feeder<'_>) -> Result<(), String> {
         let follower = self.pull.follower;
         let ended =
-            worker.backups.ended.extract_if(.., |(key, _)| *key == self.connection).next().map(|it| it.1);
-        let env = &mut worker.env;
+            feeder.backups.ended.extract_if(.., |(key, _)| *key == self.connection).next().map(|it| it.1);
+        let env = &mut *feeder.env;
         let purpose = match (self.stage, ended) {
             (Stage::New, _) if self.options.standby.is_none() => {
                 let refusal = env.shared.followers.with_follower(follower, |it| it.refusal.clone());
@@ -287,7 +286,7 @@ impl Feed {
             }
             _ => return Ok(()),
         };
-        backup::start(worker, self.connection, self.options, purpose);
+        backup::start(feeder, self.connection, self.options, purpose);
         Ok(())
     }
 
@@ -333,29 +332,23 @@ impl Feed {
         })
     }
 
-    fn ask(&mut self, worker: &mut Worker) {
-        let members = worker.env.routing.map.members.values();
+    fn ask(&mut self, feeder: &mut Feeder<'_>) {
+        let members = feeder.env.routing.map.members.values();
         let nodes: Vec<_> =
             members.filter(|it| it.is_alive() && !it.is_witness()).map(|it| it.node).collect();
         self.is_asked = !nodes.is_empty();
         if self.is_asked {
-            let op = worker.fan_outs.begin(
-                worker.env.discarded_reply(),
+            let op = feeder.fan_outs.begin(
+                feeder.env.discarded_reply(),
                 Version::Resp2,
                 Then::Pull(self.connection),
                 nodes.len(),
             );
-            let message = Message::Pull(Box::new(self.pull.clone()));
             for (part, node) in (0..).zip(nodes) {
-                send_to_node(
-                    worker,
-                    node,
-                    Cow::Borrowed(&message),
-                    worker.env.reply_to(Owner::FanOut(op), part),
-                    worker.env.deadline(),
-                );
+                let request = FeederRequest::ToNode(node, Message::Pull(Box::new(self.pull.clone())));
+                feeder.requests.push((request, feeder.env.reply_to(Owner::FanOut(op), part)));
             }
-            worker.queues.go_on_next_turn(Flush::Connection(self.connection));
+            feeder.queues.go_on_next_turn(Flush::Connection(self.connection));
         }
     }
 
@@ -463,8 +456,8 @@ impl Feed {
         }
     }
 
-    fn end(&self, worker: &mut Worker, reason: &str) {
-        let client = worker
+    fn end(&self, feeder: &mut Feeder<'_>, reason: &str) {
+        let client = feeder
             .env
             .shared
             .followers
@@ -472,7 +465,7 @@ impl Feed {
         if !self.is_own {
             tracing::warn!(follower = client.map(|it| it.1), reason, "a follower is not fed any more");
         }
-        let Some(connection) = worker.clients.get_mut(self.connection) else { return };
+        let Some(connection) = feeder.clients.get_mut(self.connection) else { return };
         if matches!(self.stage, Stage::New | Stage::Resuming | Stage::Checking) {
             // A Redis logs an error with this code, keeps its data, and asks again.
             protocol::Reply::new(&mut connection.output, Version::Resp2)
@@ -481,7 +474,7 @@ impl Feed {
         connection.closing = true;
         // A snapshot that is under way must not be completed.
         connection.killed |=
-            connection.unread_bytes() > UNREAD_BYTES_MAX || worker.backups.has(self.connection);
-        worker.clients.flush_now(&mut worker.queues, self.connection);
+            connection.unread_bytes() > UNREAD_BYTES_MAX || feeder.backups.has(self.connection);
+        feeder.clients.flush_now(feeder.queues, self.connection);
     }
 }

@@ -5,7 +5,7 @@
 //! Likewise the line of a write, or of a command in a MULTI, waits until its reply shows that it has run.
 
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::shared::Shared;
+use crate::observation::Telemetry;
 use commands::Flags;
 use commands::server::monitor;
 use commands::{Args, Command, Run};
@@ -77,11 +77,18 @@ impl MonitorLines {
 
     /// Adds a client's command. A script comes before it runs, and belongs to the reply in `slot`.
     #[cold]
-    pub(crate) fn add(&mut self, shared: &Shared, conn_id: SlabId, addr: &str, slot: u64, shown: Shown<'_>) {
+    pub(crate) fn add(
+        &mut self,
+        telemetry: &Telemetry,
+        conn_id: SlabId,
+        addr: &str,
+        slot: u64,
+        shown: Shown<'_>,
+    ) {
         let Some(line) = shown.line(&addr) else { return };
         match self.held.get_mut(&conn_id).and_then(VecDeque::back_mut) {
             Some(command) => command.following.push(line),
-            None => shared.show_to_all(line),
+            None => telemetry.show_to_all(line),
         }
         if matches!(shown.command.run, Run::Script(_)) {
             let command = Held::new(slot, None, shown.command);
@@ -126,23 +133,28 @@ impl MonitorLines {
     }
 
     /// Adds a call of a script of this request; an empty line ends the script.
-    pub(crate) fn add_call(&mut self, shared: &Shared, reply_to: ReplyTo, line: Vec<u8>) {
+    pub(crate) fn add_call(&mut self, telemetry: &Telemetry, reply_to: ReplyTo, line: Vec<u8>) {
         match self.running_script(reply_to) {
             Some(command) if line.is_empty() => command.has_ended = true,
             Some(command) => command.calls.push(line),
             None if line.is_empty() => {}
             // It began before the first client ran MONITOR.
-            None => shared.show_to_all(line),
+            None => telemetry.show_to_all(line),
         }
     }
 
     /// Ends the scripts of a request that was answered at once, since the next request gets the same slot.
     #[cold]
-    pub(crate) fn end_request(&mut self, shared: &Shared, conn_id: SlabId, awaits: impl Fn(u64) -> bool) {
+    pub(crate) fn end_request(
+        &mut self,
+        telemetry: &Telemetry,
+        conn_id: SlabId,
+        awaits: impl Fn(u64) -> bool,
+    ) {
         let Some(held) = self.held.get_mut(&conn_id) else { return };
         let answered = held.iter_mut().rev().take_while(|it| !it.has_ended && !awaits(it.slot));
         answered.for_each(|command| command.has_ended = true);
-        show(shared, held, awaits);
+        show(telemetry, held, awaits);
         if held.is_empty() {
             self.held.remove(&conn_id);
         }
@@ -150,9 +162,9 @@ impl MonitorLines {
 
     /// Shows all lines that wait for no script any more.
     #[cold]
-    pub(crate) fn show_ready(&mut self, shared: &Shared, awaits: impl Fn(SlabId, u64) -> bool) {
+    pub(crate) fn show_ready(&mut self, telemetry: &Telemetry, awaits: impl Fn(SlabId, u64) -> bool) {
         self.held.retain(|conn_id, held| {
-            show(shared, held, |slot| awaits(*conn_id, slot));
+            show(telemetry, held, |slot| awaits(*conn_id, slot));
             !held.is_empty()
         });
         self.requests
@@ -183,7 +195,7 @@ impl MonitorLines {
 }
 
 /// Shows a connection's lines, up to the calls so far of the first script that still runs.
-fn show(shared: &Shared, held: &mut VecDeque<Held>, mut awaits: impl FnMut(u64) -> bool) {
+fn show(telemetry: &Telemetry, held: &mut VecDeque<Held>, mut awaits: impl FnMut(u64) -> bool) {
     while let Some(command) = held.front_mut() {
         let is_running = !command.has_ended && awaits(command.slot);
         if is_running && command.calls.is_empty() {
@@ -194,11 +206,11 @@ fn show(shared: &Shared, held: &mut VecDeque<Held>, mut awaits: impl FnMut(u64) 
             .take()
             .into_iter()
             .chain(command.calls.drain(..))
-            .for_each(|line| shared.show_to_all(line));
+            .for_each(|line| telemetry.show_to_all(line));
         if is_running {
             return;
         }
-        command.following.drain(..).for_each(|line| shared.show_to_all(line));
+        command.following.drain(..).for_each(|line| telemetry.show_to_all(line));
         held.pop_front();
     }
 }

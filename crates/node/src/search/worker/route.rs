@@ -1,19 +1,14 @@
 //! The `FT.*` commands at the client's node: it asks every primary for its share, and merges the answers.
 
 use crate::base::argv::Argv;
-use crate::base::{Owner, ReplyTo};
-use crate::worker::route::fan_out::start_fan_out;
-use crate::worker::route::scatter::shares_of;
-use crate::worker::route::stores::change_stores;
-
-use crate::base::reply_to::Delivery;
 use crate::search::execute::result_bytes_max;
 use crate::search::wire::{Phase, SearchShare};
 use crate::wire::{Request, Scope};
-use crate::worker::Worker;
-use crate::worker::fan_out::then::{Searching, Then};
-use crate::worker::fan_out::{FanOut, Parts};
-use crate::worker::request::{Invocation, Outcome, refuse};
+use crate::worker::env::Env;
+use crate::worker::fan_out::then::Searching;
+use crate::worker::request::{Invocation, Meta};
+use crate::worker::route::scatter::shares_of;
+use crate::worker::scripts::ScriptRuns;
 use commands::acl::FoundKeys;
 use commands::search::{definition, request_of};
 use commands::table::SearchOp;
@@ -28,16 +23,38 @@ const NEEDS_WRITE_ACCESS: &str =
     "NOPERM creating or dropping an index needs write access to all keys with its prefixes";
 const NEEDS_READ_ACCESS: &str = "NOPERM FT.INFO needs read access to all keys with the prefixes of the index";
 
-pub(crate) fn attempt_search(
-    worker: &mut Worker,
+/// How a command begins.
+pub(crate) enum Begun {
+    /// Its reply is written.
+    Replied,
+    Change(StoreRequest),
+    Ask(Box<Searching>, Vec<Request>),
+}
+
+/// How it goes on once the primaries have answered.
+pub(crate) enum Next {
+    Reply(Vec<u8>),
+    Change(StoreRequest),
+    Ask(Vec<Request>),
+}
+
+fn refuse(error: &str, meta: &Meta<'_>, out: &mut Vec<u8>) -> Begun {
+    Reply::new(out, meta.version).error(error);
+    Begun::Replied
+}
+
+/// Checks a command; `None` if it has to wait for a map or a lease.
+pub(crate) fn begin(
+    env: &Env,
+    scripts: &mut ScriptRuns,
     call: &Invocation<'_>,
     op: SearchOp,
     out: &mut Vec<u8>,
-) -> Option<Outcome> {
-    let Invocation { command, args, meta, reply_to, .. } = *call;
-    let allowed = meta.caller.and_then(|caller| {
-        FoundKeys::of(&worker.scripts.read_caller(&worker.env, caller).user, meta.db, command, args)
-    });
+) -> Option<Begun> {
+    let Invocation { command, args, meta, .. } = *call;
+    let allowed = meta
+        .caller
+        .and_then(|caller| FoundKeys::of(&scripts.read_caller(env, caller).user, meta.db, command, args));
     // An index tells about all keys with its prefixes. Only a search can leave out those of other users.
     let is_foreign = |schema: &Schema| {
         allowed
@@ -50,7 +67,7 @@ pub(crate) fn attempt_search(
     {
         return Some(refuse(NEEDS_WRITE_ACCESS, meta, out));
     }
-    let (env, stores) = (&worker.env, worker.env.routing.map.stores());
+    let stores = env.routing.map.stores();
     // Without a lease this node may lack the newest definitions.
     if env.routing.partitions() == 0 || !env.node.may_serve(env.now) {
         return None;
@@ -60,10 +77,10 @@ pub(crate) fn attempt_search(
         let shown = stores.indexes().iter().filter(|(id, it)| it.db == meta.db && !is_hidden(**id));
         let names = shown.map(|(_, it)| Value::bulk(it.name.as_bytes()));
         Value::Set(names.collect()).encode(&mut Reply::new(out, meta.version));
-        return Some(Outcome::Ready);
+        return Some(Begun::Replied);
     } else if op == SearchOp::Create {
         return match definition(meta.db, args.tail(1)) {
-            Ok(index) => change_stores(worker, reply_to, StoreRequest::CreateIndex(index)),
+            Ok(index) => Some(Begun::Change(StoreRequest::CreateIndex(index))),
             Err(why) => Some(refuse(&format!("ERR {why}"), meta, out)),
         };
     }
@@ -80,19 +97,19 @@ pub(crate) fn attempt_search(
             out,
         ));
     }
-    begin_search(worker, call, op, id, Arc::clone(&index.schema), out)
+    begin_search(env, call, op, id, Arc::clone(&index.schema), out)
 }
 
 /// Runs a command on the index `id`, which the user may do.
 fn begin_search(
-    worker: &mut Worker,
+    env: &Env,
     call: &Invocation<'_>,
     op: SearchOp,
     id: u64,
     schema: Arc<Schema>,
     out: &mut Vec<u8>,
-) -> Option<Outcome> {
-    let (Invocation { args, meta, reply_to, .. }, env) = (*call, &worker.env);
+) -> Option<Begun> {
+    let Invocation { args, meta, .. } = *call;
     let parsed = match request_of(op, args.as_slice(), &schema) {
         Ok(parsed) => parsed,
         Err(why) => return Some(refuse(&format!("ERR {why}"), meta, out)),
@@ -100,7 +117,7 @@ fn begin_search(
     let phase = match &parsed {
         None if op == SearchOp::Drop && args.is(2, "dd") => Phase::KeysToDelete,
         None if op == SearchOp::Drop => {
-            return change_stores(worker, reply_to, StoreRequest::DropIndexes(vec![id]));
+            return Some(Begun::Change(StoreRequest::DropIndexes(vec![id])));
         }
         Some(parsed)
             if parsed.needs_statistics()
@@ -120,25 +137,15 @@ fn begin_search(
         phase,
         has_more_keys: None,
     };
-    let shares = shares(worker, meta.db)?;
-    ask_primaries(worker, Box::new(state), shares, &[], reply_to);
-    // It may be sent again, so the client's later commands wait for its end.
-    Some(Outcome::Deferred)
+    let requests = shares(env, &state, &[])?;
+    Some(Begun::Ask(Box::new(state), requests))
 }
 
-fn shares(worker: &Worker, db: u8) -> Option<Vec<Vec<stdx::PartitionId>>> {
-    let routing = &worker.env.routing;
-    shares_of(&worker.env, &routing.layout().home(db).map_or_else(|| routing.all(), |home| vec![home]))
-}
-
-fn ask_primaries(
-    worker: &mut Worker,
-    state: Box<Searching>,
-    shares: Vec<Vec<stdx::PartitionId>>,
-    statistics: &[u8],
-    reply_to: ReplyTo,
-) {
+/// The request for each primary in the present phase; `None` if a partition has none.
+fn shares(env: &Env, state: &Searching, statistics: &[u8]) -> Option<Vec<Request>> {
     let Searching { ref request, index, phase, .. } = *state;
+    let partitions =
+        env.routing.layout().home(request.db).map_or_else(|| env.routing.all(), |home| vec![home]);
     let mut arguments: Vec<&[u8]> = request.argv.iter().collect();
     if phase == Phase::KeysToDelete {
         arguments = vec![b"FT.SEARCH", arguments[1], b"*", b"NOCONTENT", b"LIMIT", b"0", DELETED_KEYS];
@@ -153,71 +160,43 @@ fn ask_primaries(
         caller: None,
         ..*request
     };
-    let requests = shares.into_iter().map(share).collect();
-    send(worker, state, requests, reply_to);
+    Some(shares_of(env, &partitions)?.into_iter().map(share).collect())
 }
 
-fn send(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply_to: ReplyTo) {
-    let command = requests[0].command().expect("it is in the table");
-    let (deadline, version) = (state.deadline, state.request.version);
-    start_fan_out(
-        worker,
-        FanOut {
-            parts: Parts::Routed { command, requests },
-            deadline,
-            then: Then::Search(state),
-            reply_to,
-            version,
-        },
-    );
-}
-
-/// Replies, or begins the next phase.
-pub(crate) fn search_answered(
-    worker: &mut Worker,
-    mut state: Box<Searching>,
-    reply_to: ReplyTo,
+/// Takes the answers of a phase, for a client with this library. `None` if the command has to begin again.
+pub(crate) fn answered(
+    env: &Env,
+    state: &mut Searching,
     parts: Vec<Vec<u8>>,
-) {
+    library: &[u8],
+) -> Option<Next> {
     let mut bytes = Vec::new();
     let mut reply = Reply::new(&mut bytes, state.request.version);
     match parts.iter().find(|part| part.starts_with(b"-")) {
-        Some(error) if error.starts_with(b"-TRYAGAIN") || error.starts_with(b"-INDOUBT") => {
-            return begin_again(worker, *state, reply_to);
-        }
+        Some(error) if error.starts_with(b"-TRYAGAIN") || error.starts_with(b"-INDOUBT") => return None,
         Some(error) => reply.raw(error),
-        None if state.has_more_keys.is_some() => return go_on_dropping(worker, *state, reply_to),
+        None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None => match (sum_of(parts), state.phase, &state.parsed) {
             (None, ..) => reply.error("ERR a node has answered a search with something else"),
             (Some(sum), Phase::Statistics, _) => {
-                let Some(shares) = shares(worker, state.request.db) else {
-                    return begin_again(worker, *state, reply_to);
-                };
                 state.phase = Phase::Results;
-                return ask_primaries(worker, state, shares, &sum.encode(), reply_to);
+                return shares(env, state, &sum.encode()).map(Next::Ask);
             }
-            (Some(sum), Phase::KeysToDelete, _) => return delete_keys(worker, state, &sum, reply_to),
+            (Some(sum), Phase::KeysToDelete, _) => return delete_keys(env, state, &sum),
             (Some(sum), Phase::Results, Some(parsed)) => {
                 if let Err(why) =
-                    search::reply_found(parsed, sum, result_bytes_max(&worker.env.memory.usage), &mut reply)
+                    search::reply_found(parsed, sum, result_bytes_max(&env.memory.usage), &mut reply)
                 {
                     reply.error(&format!("ERR {why}"));
                 }
             }
             (Some(sum), Phase::Results, None) => {
-                let client =
-                    if let Owner::Connection(id) = reply_to.owner { worker.clients.get(id) } else { None };
-                search::reply_info(
-                    state.request.argv.iter().nth(1).unwrap_or_default(),
-                    &state.schema,
-                    &sum,
-                    client.map_or(&[], |it| &it.session.lib_name),
-                    &mut reply,
-                );
+                let name = state.request.argv.iter().nth(1).unwrap_or_default();
+                search::reply_info(name, &state.schema, &sum, library, &mut reply);
             }
         },
     }
-    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+    Some(Next::Reply(bytes))
 }
 
 /// A share that was split on its way has several results.
@@ -231,25 +210,17 @@ fn sum_of(parts: Vec<Vec<u8>>) -> Option<Partial> {
     Some(sum)
 }
 
-fn delete_keys(worker: &mut Worker, mut state: Box<Searching>, found: &Partial, reply_to: ReplyTo) {
+fn delete_keys(env: &Env, state: &mut Searching, found: &Partial) -> Option<Next> {
     let (keys, has_more) = search::keys_found(found);
-    (state.has_more_keys, state.deadline) = (Some(has_more), worker.env.deadline());
+    (state.has_more_keys, state.deadline) = (Some(has_more), env.deadline());
     if keys.is_empty() {
-        return go_on_dropping(worker, *state, reply_to);
+        return drop_if_empty(state);
     }
     let argv = Argv::copy_of(&[&[&b"UNLINK"[..]], &keys[..]].concat());
     let unlink = Request { db: state.request.db, ..Request::internal(Scope::Keys, argv) };
-    send(worker, state, vec![unlink], reply_to);
+    Some(Next::Ask(vec![unlink]))
 }
 
-fn go_on_dropping(worker: &mut Worker, state: Searching, reply_to: ReplyTo) {
-    if state.has_more_keys == Some(true)
-        || change_stores(worker, reply_to, StoreRequest::DropIndexes(vec![state.index])).is_none()
-    {
-        begin_again(worker, state, reply_to);
-    }
-}
-
-fn begin_again(worker: &mut Worker, state: Searching, reply_to: ReplyTo) {
-    worker.deferred.defer(&worker.env, &mut worker.queues, state.request, reply_to, state.deadline);
+fn drop_if_empty(state: &Searching) -> Option<Next> {
+    (state.has_more_keys != Some(true)).then(|| Next::Change(StoreRequest::DropIndexes(vec![state.index])))
 }

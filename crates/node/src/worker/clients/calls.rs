@@ -44,7 +44,7 @@ impl Clients {
         queues.observer.finish(env, &mut caller.observed(true));
         if let Some(caller) = self.callers.remove(key) {
             if let Some(line) = caller.monitor_line.filter(|_| !observe::is_refusal(&reply)) {
-                env.shared.show_to_all(line);
+                env.shared.telemetry.show_to_all(line);
             }
             (caller.respond)(reply);
         }

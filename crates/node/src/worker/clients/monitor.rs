@@ -40,7 +40,7 @@ pub(crate) fn begin_monitoring(env: &Env, conn_id: SlabId, connection: &mut Conn
     if std::mem::replace(&mut connection.session.monitoring, true) {
         return;
     }
-    let mut monitors = env.shared.clients.monitors.lock();
+    let mut monitors = env.shared.telemetry.monitors.lock();
     monitors.push(subscriber(env, conn_id));
     env.node.shortcuts.set(Reason::Monitored, true);
 }
@@ -51,7 +51,7 @@ pub(crate) fn end_monitoring(env: &Env, key: SlabId) {
         return;
     }
     let who = subscriber(env, key);
-    let mut monitors = env.shared.clients.monitors.lock();
+    let mut monitors = env.shared.telemetry.monitors.lock();
     monitors.retain(|other| *other != who);
     env.node.shortcuts.set(Reason::Monitored, !monitors.is_empty());
 }

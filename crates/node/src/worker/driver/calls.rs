@@ -45,7 +45,7 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     let shown = Shown { time: worker.env.wall, db: call.db, command, args };
     let mut monitor_line = worker.env.shared.is_monitored().then(|| shown.line(&addr)).flatten();
     if let Some(line) = monitor_line.take_if(|_| !observe::may_be_refused(command)) {
-        worker.env.shared.show_to_all(line);
+        worker.env.shared.telemetry.show_to_all(line);
     }
     let mut timeline = Timeline::default();
     timeline.begin(0, arrived);

@@ -325,7 +325,7 @@ fn run_admitted(
             .queues
             .observer
             .monitor
-            .end_request(&worker.env.shared, conn_id, |slot| connection.awaits(slot));
+            .end_request(&worker.env.shared.telemetry, conn_id, |slot| connection.awaits(slot));
     }
     let Some(has_failed) = ran else { return Next::Wait };
     await_reads(&worker.blocking, conn_id, connection, command, args, reads);
@@ -333,7 +333,13 @@ fn run_admitted(
         let shown =
             Shown { time: worker.env.wall, db: exec_db.unwrap_or(connection.session.db), command, args };
         let monitor = &mut worker.queues.observer.monitor;
-        monitor.add(&worker.env.shared, conn_id, &connection.session.addr, connection.next_slot(), shown);
+        monitor.add(
+            &worker.env.shared.telemetry,
+            conn_id,
+            &connection.session.addr,
+            connection.next_slot(),
+            shown,
+        );
     }
     let progress = connection.progress_of(slot);
     end_command(worker, conn_id, connection, slot, Ran { command, args, started, progress, has_failed });
@@ -354,7 +360,9 @@ fn show_ahead(
     let monitor = &mut worker.queues.observer.monitor;
     let addr = &connection.session.addr;
     match command.run {
-        Run::Script(_) => monitor.add(&worker.env.shared, conn_id, addr, connection.next_slot(), shown),
+        Run::Script(_) => {
+            monitor.add(&worker.env.shared.telemetry, conn_id, addr, connection.next_slot(), shown)
+        }
         _ if observe::may_be_refused(command) => {
             monitor.hold(conn_id, addr, connection.next_slot(), shown, false);
         }

@@ -2,6 +2,7 @@
 
 use crate::base::{Delivery, IN_DOUBT, SlabId, merge_parts};
 use crate::followers::worker::backup::backup_answered;
+use crate::followers::worker::feed::pull_answered;
 use crate::worker::Worker;
 use crate::worker::fan_out::operations::Operation;
 use crate::worker::fan_out::then::Then;
@@ -10,6 +11,7 @@ use crate::worker::request::Outcome;
 use crate::worker::route::doubts::resolve_doubts;
 use crate::worker::route::fan_out::{advance_query, is_half_done, start_fan_out};
 use crate::worker::route::invalidate::invalidation_answered;
+use crate::worker::route::subjects::{search_answered, with_feeder};
 use crate::worker::session::multi::keyless::finish_exec;
 use crate::worker::session::watch::finish_watch;
 use cluster::FeatureLevel;
@@ -56,15 +58,13 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Recovery(recovery) => return worker.transaction_runner().recovery_ended(&recovery, &parts),
         Then::Doubts(asked) => return resolve_doubts(worker, &asked, &parts),
         Then::Backup { connection, from } => {
-            return backup_answered(worker, connection, from, parts.pop().unwrap_or_default());
+            return with_feeder(worker, |it| {
+                backup_answered(it, connection, from, parts.pop().unwrap_or_default())
+            });
         }
-        Then::Pull(connection) => {
-            return crate::followers::worker::feed::pull_answered(worker, connection, parts);
-        }
+        Then::Pull(connection) => return with_feeder(worker, |it| pull_answered(it, connection, parts)),
         Then::Invalidation(state) => return invalidation_answered(worker, &state, reply_to, &parts),
-        Then::Search(state) => {
-            return crate::search::worker::route::search_answered(worker, state, reply_to, parts);
-        }
+        Then::Search(state) => return search_answered(worker, state, reply_to, parts),
         Then::Exec(plan) => return finish_exec(worker, plan, reply_to, version, parts),
         Then::Answers(after) => {
             let repeat = repeat.expect("every query is repeated");

@@ -9,6 +9,7 @@ pub(crate) mod keyless;
 
 use crate::base::{Delivery, Owner, Queued, SlabId};
 use crate::followers::worker::backup::begin_backup;
+use crate::followers::worker::feed::begin_feed;
 use crate::observation::worker::Shown;
 use crate::transaction::worker::scheduling::Hints;
 use crate::users::worker::refusal_in_exec;
@@ -29,6 +30,7 @@ use crate::worker::route::fan_out::route_part;
 use crate::worker::route::order::path_to;
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
 use crate::worker::route::pipeline::submit_next;
+use crate::worker::route::subjects::with_feeder;
 use crate::worker::session::watch::watch;
 use cluster::FeatureLevel;
 use commands::other_nodes::Question;
@@ -80,10 +82,8 @@ pub(crate) fn run_connection(
             connection.in_flight_version = worker.peers.in_flight_version(&worker.env, connection);
             worker.clients.wait(&worker.env, &mut worker.queues, conn_id, connection, op, args)
         }
-        ConnectionOp::Psync => {
-            crate::followers::worker::feed::begin_feed(worker, conn_id, connection, args, mode)
-        }
-        ConnectionOp::Sync => begin_backup(worker, conn_id, connection, mode),
+        ConnectionOp::Psync => with_feeder(worker, |it| begin_feed(it, conn_id, connection, args, mode)),
+        ConnectionOp::Sync => with_feeder(worker, |it| begin_backup(it, conn_id, connection, mode)),
         // A second MONITOR gets no reply.
         ConnectionOp::Monitor if connection.session.monitoring => Some(false),
         ConnectionOp::Monitor => {

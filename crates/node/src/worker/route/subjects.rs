@@ -1,0 +1,90 @@
+//! Routes what followers and searches ask for, so that they need not know the whole worker.
+
+use super::fan_out::{send_to_node, start_fan_out};
+use super::stores::change_stores;
+use crate::base::{Delivery, Owner, ReplyTo};
+use crate::followers::worker::{Feeder, FeederRequest};
+use crate::search::worker::route::{self as search, Begun, Next};
+use crate::transaction::worker::scheduling::Hints;
+use crate::wire::Request;
+use crate::worker::Worker;
+use crate::worker::fan_out::then::{Searching, Then};
+use crate::worker::fan_out::{FanOut, Parts};
+use crate::worker::request::{Invocation, Outcome, new_meta};
+use commands::Args;
+use commands::table::SearchOp;
+use protocol::Version;
+use std::borrow::Cow;
+
+/// Runs a step of backups or feeds, and sends its requests.
+#[cold]
+pub(crate) fn with_feeder<T>(worker: &mut Worker, step: impl FnOnce(&mut Feeder<'_>) -> T) -> T {
+    let Worker { env, queues, clients, fan_outs, backups, feeds, .. } = worker;
+    let mut feeder = Feeder { env, queues, clients, fan_outs, backups, feeds, requests: Vec::new() };
+    let outcome = step(&mut feeder);
+    for (request, reply_to) in feeder.requests {
+        match request {
+            FeederRequest::ToNode(node, message) => {
+                send_to_node(worker, node, Cow::Owned(message), reply_to, worker.env.deadline());
+            }
+            FeederRequest::Checkpoints(argument) => {
+                let command = commands::table::lookup(b"sync").expect("it is in the table");
+                let (argv, mut out) = ([&b"sync"[..], &argument], Vec::new());
+                let meta = new_meta(&worker.env, 0, Version::Resp2);
+                let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
+                if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
+                    == Outcome::Ready
+                {
+                    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+                }
+            }
+        }
+    }
+    outcome
+}
+
+pub(super) fn attempt_search(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    op: SearchOp,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    match search::begin(&worker.env, &mut worker.scripts, call, op, out)? {
+        Begun::Replied => Some(Outcome::Ready),
+        Begun::Change(request) => change_stores(worker, call.reply_to, request),
+        Begun::Ask(state, requests) => {
+            ask(worker, state, requests, call.reply_to);
+            // It may be sent again, so the client's later commands wait for its end.
+            Some(Outcome::Deferred)
+        }
+    }
+}
+
+/// Replies, begins the next phase, or has the command begin again.
+pub(crate) fn search_answered(
+    worker: &mut Worker,
+    mut state: Box<Searching>,
+    reply_to: ReplyTo,
+    parts: Vec<Vec<u8>>,
+) {
+    let client = if let Owner::Connection(id) = reply_to.owner { worker.clients.get(id) } else { None };
+    let is_routed =
+        match search::answered(&worker.env, &mut state, parts, client.map_or(&[], |it| &it.session.lib_name))
+        {
+            Some(Next::Reply(bytes)) => {
+                return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+            }
+            Some(Next::Ask(requests)) => return ask(worker, state, requests, reply_to),
+            Some(Next::Change(request)) => change_stores(worker, reply_to, request).is_some(),
+            None => false,
+        };
+    if !is_routed {
+        worker.deferred.defer(&worker.env, &mut worker.queues, state.request, reply_to, state.deadline);
+    }
+}
+
+fn ask(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply_to: ReplyTo) {
+    let parts = Parts::Routed { command: requests[0].command().expect("it is in the table"), requests };
+    let (deadline, version) = (state.deadline, state.request.version);
+    start_fan_out(worker, FanOut { parts, deadline, then: Then::Search(state), reply_to, version });
+}
