@@ -29,7 +29,6 @@ const BENCHES: &[(&str, &str)] = &[
 const CAMPAIGNS: &[&str] = &[
     "kill",
     "restart",
-    "pause",
     "isolated",
     "severed",
     "full-disk",

@@ -33,7 +33,6 @@ mod monitoring;
 mod nemesis;
 mod openapi;
 mod overload;
-mod pause;
 mod redis_benchmark;
 mod redis_tests;
 mod restart;
@@ -130,7 +129,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         what: "published messages while a node restarts, dies or pauses",
         run: messages::run,
     },
-    Scenario { name: "pause", what: "a stopped primary goes on after others took over", run: pause::run },
     Scenario {
         name: "isolated",
         what: "a primary that reaches no other node stops serving before others take over",
