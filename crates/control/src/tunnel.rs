@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use stdx::NodeId;
 use stdx::random::entropy_u64;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional_with_sizes};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -134,22 +134,45 @@ pub(super) async fn serve(core: &Core, tunnel: Link, to: NodeId) -> io::Result<(
     let target = target(core, to).ok_or_else(|| io::Error::other("it leads to no member"))?;
     let mut near = tunnel.carrier.into_stream();
     let open = async {
-        // The member's other routes must not be reached from this node's address. A refused link is closed.
-        let expected = format!("GET {LINK_PATH} ").into_bytes();
-        let mut start = vec![0; expected.len()];
-        near.read_exact(&mut start).await?;
-        if start != expected {
-            return Err(io::Error::other("it carries no link"));
-        }
+        let start = read_start_of_link(&mut near).await?;
         let mut far = TcpStream::connect(target.http).await?;
         link::tune(&far)?;
         far.write_all(&start).await?;
-        Ok(far)
+        io::Result::Ok(far)
     };
     let mut far = timeout(OPENING_MAX, open).await??;
     copy_bidirectional_with_sizes(&mut near, &mut far, BUFFER_BYTES, BUFFER_BYTES).await.map(drop)
 }
 
+/// The member's other routes must not be reached from this node's address. A refused link is closed.
+async fn read_start_of_link(near: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let expected = format!("GET {LINK_PATH} ").into_bytes();
+    let mut start = vec![0; expected.len()];
+    near.read_exact(&mut start).await?;
+    if start != expected {
+        return Err(io::Error::other("it carries no link"));
+    }
+    Ok(start)
+}
+
 fn target(core: &Core, node: NodeId) -> Option<Target> {
     Some(core.target_of(node, core.raft.map().member(node)?.http))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tunnel_carries_nothing_but_a_link() {
+        for (line, is_link) in [
+            ("GET @", true),
+            ("GET @/../metrics", false),
+            ("POST @", false),
+            ("GET /api/cluster/status", false),
+        ] {
+            let request = line.replace('@', LINK_PATH) + " HTTP/1.1\r\nhost: node\r\n\r\n";
+            assert_eq!(read_start_of_link(&mut request.as_bytes()).await.is_ok(), is_link, "{line}");
+        }
+    }
 }
