@@ -152,8 +152,8 @@ pub(crate) struct State {
     pub(crate) credits: Box<[Arc<Credit>]>,
     /// `Some` while any store has an eviction policy of its own.
     pub(crate) pooled: Option<Box<Pooled>>,
-    /// The store was empty when the primary attached it last.
-    pub(crate) is_new_copy: bool,
+    /// Its size when the primary attached it last; `None` if it was empty.
+    pub(crate) bytes_when_attached: Option<u64>,
     /// Size that the data had reached when a sync was abandoned for lack of memory, and when that was.
     pub(crate) abandoned_sync: Option<(u64, Mono)>,
 }
@@ -223,7 +223,7 @@ impl State {
             counted_bytes: 0,
             uncounted_bytes: 0,
             credits: Box::default(),
-            is_new_copy: false,
+            bytes_when_attached: None,
             abandoned_sync: None,
         }
     }

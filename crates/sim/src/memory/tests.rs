@@ -103,6 +103,23 @@ fn writes_come_before_the_copies_of_a_lost_node() {
 }
 
 #[test]
+fn a_node_that_returns_to_grown_partitions_keeps_its_limit() {
+    stdx::planted::guards_against(&["repair-copies-beyond-the-limit"], || {
+        let setup = Setup { partitions: 128, copies: 3, ..Setup::of_seed(1, 3) };
+        let mut cluster = Limited::new(setup, &[NODE, NODE, NODE / 4], Policy::NoEviction);
+        cluster.start(3).unwrap();
+        cluster.write("SET k# @", 0..600);
+        cluster.world.isolate(2);
+        cluster.wait(2 * COPY_DELAY);
+        cluster.write("SET k# @", 600..3_000);
+        cluster.world.repair_all();
+        cluster.wait(3 * COPY_DELAY);
+        assert!(cluster.peak_percent <= 110, "{}", cluster.peak_percent);
+        assert_eq!(cluster.missing("EXISTS k#", 0..3_000), 0);
+    });
+}
+
+#[test]
 fn a_small_node_takes_its_share() {
     let mut cluster = started(&[NODE, NODE, NODE, NODE / 5], 3, "allkeys-lru");
     cluster.write("SET k# @", 0..2_600);

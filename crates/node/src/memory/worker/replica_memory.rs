@@ -81,12 +81,23 @@ impl CopyRoom {
         kept + expected <= most
     }
 
+    /// Whether a sync adds to an overfull node. The repair of a copy does only if its partition has grown meanwhile.
+    fn takes_memory(self, state: &State, kept: u64) -> bool {
+        state.bytes_when_attached.is_none_or(|before| {
+            kept > self.limit.saturating_add(self.leeway)
+                && state.store.memory_bytes() > before + before / LEEWAY_SHARE
+                && !stdx::planted("repair-copies-beyond-the-limit")
+        })
+    }
+
     /// A learner's refusal, replacing `answer`, if `kept` bytes leave no memory for it. The primary retries.
+    /// Only a copy that `was_syncing` before this message is given up: a complete one may be about to be promoted.
     pub(crate) fn declines(
         self,
         assignment: &Assignment,
         state: &mut State,
         answer: Option<&Message<'_>>,
+        was_syncing: bool,
         kept: u64,
         wall: Wall,
     ) -> Option<Message<'static>> {
@@ -102,8 +113,7 @@ impl CopyRoom {
             {
                 Some(Message::Behind { primary_epoch, stream })
             }
-            // Abort only the sync of a new replica: repairing an existing one takes no more memory.
-            Message::Ack { .. } if is_overfull && state.is_whole() == Some(false) && state.is_new_copy => {
+            Message::Ack { .. } if is_overfull && was_syncing && self.takes_memory(state, kept) => {
                 let bytes = self.needed(state).max(state.store.memory_bytes());
                 state.abandoned_sync = Some((bytes, self.now));
                 let complaint = state.give_up_copy(wall);
@@ -111,7 +121,7 @@ impl CopyRoom {
                 complaint
             }
             Message::Position { .. } => {
-                state.is_new_copy = state.store.is_empty();
+                state.bytes_when_attached = (!state.store.is_empty()).then(|| state.store.memory_bytes());
                 None
             }
             _ => None,

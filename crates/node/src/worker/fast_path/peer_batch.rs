@@ -226,7 +226,7 @@ impl FastPath<'_> {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
         }
         let whole_bytes_max = whole_bytes_max(self.env);
-        let mut long = SmallVec::<[(u64, Vec<u8>); 1]>::new();
+        let mut long = Vec::<(u64, Vec<u8>)>::new();
         if let Some(link) = self.peers.link_mut(link_id) {
             let mut start = 0;
             for (request, (end, result)) in requests.iter().zip(&replies) {
@@ -270,8 +270,8 @@ impl FastPath<'_> {
         let room = self.enforcer.copy_room(self.env, self.queues);
         let mut has_declined = false;
         let Some(link) = self.peers.link_mut(key) else { return };
-        let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
-        let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
+        let mut garbage: Vec<Garbage> = Vec::new();
+        let mut deferred: Vec<HeldAnswer> = Vec::new();
         let mut lock = CachedGuard::default();
         for (partition, message) in messages {
             let Some(state) = lock.switch_to(&self.env.partition_locks, partition) else {
@@ -282,6 +282,7 @@ impl FastPath<'_> {
                 }
                 continue;
             };
+            let was_syncing = room.is_some() && state.is_whole() == Some(false);
             let mut answer = state.follow(message, self.env.wall);
             state.count_data();
             if let Some(Message::Position { stopping, .. }) = &mut answer {
@@ -293,6 +294,7 @@ impl FastPath<'_> {
                     assignment,
                     state,
                     answer.as_ref(),
+                    was_syncing,
                     self.env.memory.usage.kept_bytes(),
                     self.env.wall,
                 )
