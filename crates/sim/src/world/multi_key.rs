@@ -32,6 +32,8 @@ const TIMED_OPERATIONS_MAX: u64 = 24;
 const SKEWS: f64 = 0.3;
 /// A burst begins up to this many network delays before a fault.
 const DELAYS_BEFORE_FAULT_MAX: u64 = 8;
+/// Share of bursts in which a client of the documents takes part while the others are idle.
+const DOCUMENT_BURSTS: f64 = 0.25;
 /// Share of bursts before which a client connects anew.
 const RECONNECTS: f64 = 0.1;
 /// How often nodes are asked for their locks, and a final read is tried.
@@ -150,7 +152,12 @@ impl World {
         for number in 0..self.multi_key.sessions.len() {
             let session = &self.multi_key.sessions[number];
             let is_free = session.awaited == 0;
-            if is_free && are_idle && !(self.multi_key.runs_documents && number >= CLIENTS) {
+            if is_free
+                && are_idle
+                && !(self.multi_key.runs_documents
+                    && number >= CLIENTS
+                    && self.random.chance(DOCUMENT_BURSTS))
+            {
                 continue;
             }
             let reconnects = is_free && (session.connection.is_none() || self.random.chance(RECONNECTS));
