@@ -1,7 +1,5 @@
 //! A slab whose ids carry a generation, so that a stale id never finds a later entry.
 
-use std::hash::Hasher;
-
 /// A slab index, with a generation that detects reuse of the index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SlabId {
@@ -24,30 +22,6 @@ impl SlabId {
     }
 }
 
-/// A cheap hasher for keys that are request ids, node ids or already hashes.
-#[derive(Default)]
-pub(crate) struct IdHasher(u64);
-
-impl Hasher for IdHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u64(u64::from(*byte));
-        }
-    }
-
-    fn write_u32(&mut self, value: u32) {
-        self.write_u64(u64::from(value));
-    }
-
-    fn write_u64(&mut self, value: u64) {
-        self.0 = stdx::hash::mix64(self.0 ^ value);
-    }
-}
-
 /// Keyed slab with generations.
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
@@ -66,6 +40,7 @@ impl<T> Slab<T> {
         Slab { slab: slab::Slab::new(), generation: 0 }
     }
 
+    #[inline(always)]
     pub(crate) fn insert(&mut self, value: T) -> SlabId {
         self.generation = self.generation.wrapping_add(1);
         let index = self.slab.insert((self.generation, value));
@@ -92,6 +67,7 @@ impl<T> Slab<T> {
         (*generation == key.generation).then_some(value)
     }
 
+    #[inline(always)]
     pub(crate) fn remove(&mut self, key: SlabId) -> Option<T> {
         self.get(key)?;
         Some(self.slab.remove(key.index as usize).1)

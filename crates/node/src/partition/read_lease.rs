@@ -112,7 +112,7 @@ fn unconfirmed_keys(follower: &Follower, store: &Partition) -> Option<u64> {
         follower.unconfirmed()?.iter().try_for_each(|(_, effects)| add(effects))?;
     }
     if !planted("read-past-a-prepare") {
-        for (_, record) in store.transactions() {
+        for record in store.transaction_records() {
             add(TransactionRecord::decode(record).ok()?.prepared.unwrap_or_default())?;
         }
     }

@@ -174,7 +174,7 @@ impl Shared {
             }
             state.credits = self.memory.credits.of(assignment, self.node.me());
             state.count_data();
-            if state.store.transactions().next().is_some() {
+            if state.store.transaction_records().next().is_some() {
                 self.transactions.note_active(handle.id);
             }
             let to_replicate =

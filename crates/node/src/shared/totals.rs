@@ -153,7 +153,7 @@ impl Totals {
             state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
         // A copy that is only kept, as for a backup, has the records of the moment when it lost its role.
         if !matches!(state.role, Role::None) {
-            self.transactions.records += state.store.transactions().count() as u64;
+            self.transactions.records += state.store.transaction_records().len() as u64;
         }
         self.transactions.staged_bytes += state.store.unfinished_bytes();
         self.transactions.completion_bytes += state.completions.len_bytes() as u64;

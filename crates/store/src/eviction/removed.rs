@@ -6,8 +6,7 @@
 
 use crate::memory::allocation_bytes;
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
-use stdx::hash::mix64;
+use std::hash::BuildHasherDefault;
 
 /// Shards of the map, so that no resize takes long.
 const PARTS: usize = 64;
@@ -15,25 +14,7 @@ const PARTS: usize = 64;
 const ENTRY_BYTES: usize = 28;
 
 /// A map whose keys are already hashes.
-pub(crate) type ByHash<V> = HashMap<u64, V, BuildHasherDefault<Mix>>;
-
-/// Mixes one word: keys of an evictor are hashes under a secret seed already.
-#[derive(Default)]
-pub(crate) struct Mix(u64);
-
-impl Hasher for Mix {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|&byte| self.write_u64(u64::from(byte)));
-    }
-
-    fn write_u64(&mut self, word: u64) {
-        self.0 = mix64(self.0 ^ word);
-    }
-}
+pub(crate) type ByHash<V> = HashMap<u64, V, BuildHasherDefault<stdx::hash::IdHasher>>;
 
 /// A multiset of tokens, by their identities.
 #[derive(Debug)]

@@ -6,16 +6,20 @@
 use super::Partition;
 use crate::memory::allocation_bytes;
 use effect::{Effect, Metadata};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
+use stdx::hash::IdHasher;
 
-/// Tree overhead per entry, besides its record: 32 bytes in B-tree nodes at least two-thirds full.
+/// Overhead per entry, besides its record: 32 bytes in a table that is about two-thirds full.
 const ENTRY_BYTES: usize = 48;
+/// The table shrinks when it has so many places for each record, and for one more.
+const SPARSE_FACTOR: usize = 16;
 
 /// Records by the ids of their transactions, and the [`Metadata`] that a partition keeps.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// By the ids as big-endian numbers, which have the same order and compare faster than bytes.
-    records: BTreeMap<u128, Box<[u8]>>,
+    /// By the ids as big-endian numbers.
+    records: HashMap<u128, Box<[u8]>, BuildHasherDefault<IdHasher>>,
     bytes: usize,
     stores_version: Option<[u8; 8]>,
     script_time: Option<[u8; 8]>,
@@ -43,6 +47,9 @@ impl Transactions {
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
         let id = u128::from_be_bytes(id);
         let former = if record.is_empty() {
+            if self.records.capacity() > SPARSE_FACTOR * (self.records.len() + 1) {
+                self.records.shrink_to_fit();
+            }
             self.records.remove(&id)
         } else {
             self.bytes += bytes_of(record);
@@ -55,7 +62,14 @@ impl Transactions {
 impl Partition {
     /// All transaction records, in the order of their ids.
     pub fn transactions(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
-        self.transactions.records.iter().map(|(id, record)| (id.to_be_bytes(), &**record))
+        let mut all: Vec<_> = self.transactions.records.iter().collect();
+        all.sort_unstable_by_key(|(id, _)| **id);
+        all.into_iter().map(|(id, record)| (id.to_be_bytes(), &**record))
+    }
+
+    /// All transaction records, in any order.
+    pub fn transaction_records(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.transactions.records.values().map(|record| &**record)
     }
 
     /// The effects that give a copy of the partition its metadata and its records of transactions.
