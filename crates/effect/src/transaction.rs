@@ -36,7 +36,7 @@ impl<'a> TransactionRecord<'a> {
         let count = u16::try_from(self.participants.len()).expect("a cluster counts its partitions in a u16");
         out.push(if self.prepared.is_some() { PREPARED } else { COMMITTED });
         out.extend_from_slice(&count.to_le_bytes());
-        out.extend(self.participants.iter().flat_map(|partition| partition.0.to_le_bytes()));
+        self.participants.iter().for_each(|partition| out.extend_from_slice(&partition.0.to_le_bytes()));
         out.extend_from_slice(self.prepared.unwrap_or_default());
     }
 
@@ -50,8 +50,10 @@ impl<'a> TransactionRecord<'a> {
             return Err(reader.corrupt("unknown state of a transaction"));
         }
         let count = u16::from_le_bytes(reader.array()?);
-        let participants = (0..count).map(|_| Ok(PartitionId(u16::from_le_bytes(reader.array()?))));
-        let participants = participants.collect::<Result<_, Corrupt>>()?;
+        let mut participants = Vec::with_capacity(count.into());
+        for _ in 0..count {
+            participants.push(PartitionId(u16::from_le_bytes(reader.array()?)));
+        }
         if state == COMMITTED && !reader.is_empty() {
             return Err(reader.corrupt("bytes after a committed transaction"));
         }

@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
         Err(self.corrupt("number too long"))
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Corrupt> {
         let length = match self.rest {
             [0..0x80, ..] => self.byte()?.into(),

@@ -51,7 +51,7 @@ pub(crate) struct Executed {
     /// Whether the command changed anything.
     pub(crate) wrote: bool,
     /// What it left to be freed.
-    pub(crate) garbage: SmallVec<[Garbage; 1]>,
+    pub(crate) garbage: Vec<Garbage>,
 }
 
 /// Whether a read may keep a large reply while memory in transit is over its budget.

@@ -573,7 +573,11 @@ fn bits<const N: usize>(flags: [bool; N]) -> u8 {
 }
 
 fn flags_of<const N: usize>(bits: u8) -> [bool; N] {
-    std::array::from_fn(|at| bits >> at & 1 == 1)
+    let mut flags = [false; N];
+    for (at, flag) in flags.iter_mut().enumerate() {
+        *flag = bits >> at & 1 == 1;
+    }
+    flags
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ pub(crate) use self::decode::{decode, decode_single_key};
 use crate::base::ArgvIter;
 use crate::base::RequestId;
 pub(crate) use crate::base::argv::Argv;
+use crate::base::argv::ArgvBytes;
 use crate::memory;
 use crate::observation::wire::timing;
 use crate::wire::message::code::KEYS;
@@ -266,7 +267,7 @@ pub(crate) fn encode_single_key(
         out.extend_from_slice(&len.to_le_bytes());
         out.extend_from_slice(arg);
     }
-    let argv = Argv { count, bytes: SmallVec::from_slice(&out[start..]) };
+    let argv = Argv { count, bytes: ArgvBytes::from_slice(&out[start..]) };
     Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), argv, caller: None }
 }
 

@@ -1,12 +1,12 @@
 //! A command as it waits or travels to another node: its arguments, and how to run it.
 
+use crate::base::argv::ArgvBytes;
 use crate::base::{Argv, ArgvIter};
 use crate::users::script_caller::CallerDescription;
 use crate::wire::Route;
 use commands::table::lookup;
 use commands::{Args, Command};
 use protocol::Version;
-use smallvec::SmallVec;
 use std::sync::Arc;
 use stdx::PartitionId;
 
@@ -99,7 +99,7 @@ impl Request {
 
     /// See [`Scope::command`].
     pub(crate) fn command(&self) -> Option<&'static Command> {
-        let argv: SmallVec<[&[u8]; 16]> = self.argv.iter().collect();
+        let argv = self.argv.slices();
         self.scope.command(Args::new(&argv))
     }
 
@@ -144,7 +144,7 @@ impl<'a> RequestRef<'a> {
             version: self.version,
             touch: self.touch,
             partitions: share.iter().map(|route| route.partition).collect(),
-            argv: Argv { count: self.count, bytes: SmallVec::from_slice(self.argv) },
+            argv: Argv { count: self.count, bytes: ArgvBytes::from_slice(self.argv) },
             caller: self.caller.clone(),
         }
     }

@@ -17,7 +17,6 @@ use crate::worker::request::log_denial;
 use commands::lookup::unknown_command;
 use commands::table::lookup;
 use commands::{Args, Command, FindError};
-use smallvec::SmallVec;
 
 /// Finds a command's row. A MULTI queues an incomplete group of arguments, which then fails in EXEC.
 pub(crate) fn find_command(
@@ -104,7 +103,7 @@ pub(crate) fn is_held_by_pause(env: &Env, Deferred { message, reply_to, .. }: &D
     let was_missed = env.shared.clients.pauses.lock().was_missed();
     let is_whole =
         request.scope == Scope::Keys && matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_));
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     let args = Args::new(&argv);
     let source = Source { entrance: Entrance::Call, user: None, db: request.db };
     was_missed

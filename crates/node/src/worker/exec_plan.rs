@@ -18,7 +18,6 @@ use commands::session::Session;
 use commands::table::Group;
 use commands::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
-use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stdx::{Layout, PartitionId};
@@ -220,7 +219,7 @@ pub(crate) fn entries_of(
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
     for (at, Queued { command, db, argv }) in queue.into_iter().enumerate() {
-        let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+        let list = argv.slices();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
         if let Some(error) = refusal(db, command, args).or_else(incomplete) {

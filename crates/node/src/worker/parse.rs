@@ -274,7 +274,7 @@ impl ParsedBatch {
     /// What was parsed for this connection.
     pub(crate) fn take_client_range(&mut self, key: SlabId) -> Option<ClientRange> {
         let index = self.client_ranges.iter().position(|client_range| client_range.key == key)?;
-        self.client_ranges.remove(index)
+        if index == 0 { self.client_ranges.pop_front() } else { self.client_ranges.remove(index) }
     }
 
     #[inline]

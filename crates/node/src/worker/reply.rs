@@ -97,20 +97,11 @@ pub(crate) fn deliver_response(worker: &mut Worker, from: NodeId, id: u64, statu
     let is_whole = |it: &&Forward| {
         it.batch.is_some() || it.message.as_command().is_some_and(|it| observe::is_whole(it.scope, reply))
     };
-    match found.filter(is_whole).map(|forward| forward.reply_to.owner) {
-        Some(Owner::Connection(connection)) if status == Status::Done => {
-            if let Some(forward) = worker.peers.take_forward(forward) {
-                pass_notes(worker);
-                show_reply(
-                    &mut worker.clients,
-                    &worker.env,
-                    &mut worker.queues,
-                    connection,
-                    forward.reply_to.slot,
-                    from,
-                    reply,
-                );
-            }
+    match found.filter(is_whole).map(|forward| forward.reply_to) {
+        Some(ReplyTo { owner: Owner::Connection(connection), slot, .. }) if status == Status::Done => {
+            worker.peers.take_forward(forward);
+            pass_notes(worker);
+            show_reply(&mut worker.clients, &worker.env, &mut worker.queues, connection, slot, from, reply);
         }
         _ => take_response(worker, id, status, reply),
     }

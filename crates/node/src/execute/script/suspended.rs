@@ -150,7 +150,7 @@ impl Suspended {
             Arc::clone(interpreters.dialect.get_or_insert_with(|| Arc::new(OwnDialect(Arc::clone(dialect)))));
         let (stack, mut runner) = interpreters.take()?;
         let fiber = Fiber::new(stack, move |ask| {
-            let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+            let argv = argv.slices();
             let (keys, arguments) = argv.split_at(keys);
             let prepared = Prepared { code, keys, arguments, is_read_only };
             let mut reply = Vec::new();

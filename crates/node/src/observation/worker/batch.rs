@@ -139,10 +139,10 @@ impl Tally {
 
     #[inline(always)]
     fn for_each(&self, record: impl Fn(usize, &Count)) {
-        std::iter::once(&self.last).chain(&self.earlier).for_each(|count| {
+        for count in std::iter::once(&self.last).chain(&self.earlier) {
             if let Some(command) = count.command {
                 record(command.index(), count);
             }
-        });
+        }
     }
 }

@@ -347,7 +347,7 @@ impl State {
         self.touched.append(&mut branch.touched);
         if let Some(participants) = participants {
             // A participant that missed the commit will ask, and would take a missing record for an abort.
-            let mut record = Vec::new();
+            let mut record = Vec::with_capacity(2 * participants.len() + 3);
             if !planted("forget-the-outcome-at-once") {
                 TransactionRecord { participants, prepared: None }.encode(&mut record);
             }

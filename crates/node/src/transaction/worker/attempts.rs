@@ -239,7 +239,7 @@ impl TransactionRunner<'_> {
         for (part, at) in addressed.into_iter().enumerate() {
             let participant = &group.attempt.rounds.participants[at];
             let node = participant.node;
-            let routes = participant.routes.clone();
+            let routes = smallvec::SmallVec::from_slice(&participant.routes);
             let is_counted = group.is_counted_at(node);
             let argv = group.attempt.rounds.step(at, Header { is_counted, ..header });
             if end == End::Unlocked {
@@ -339,7 +339,12 @@ impl TransactionRunner<'_> {
             let argv = header.message();
             let reply_to = self.env.reply_to(Owner::FanOut(op), part);
             self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
-            self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
+            self.send_message(
+                participant.node,
+                smallvec::SmallVec::from_slice(&participant.routes),
+                argv,
+                reply_to,
+            );
         }
     }
 

@@ -115,8 +115,9 @@ impl Progress {
 }
 
 impl Statement {
+    #[inline(always)]
     pub(crate) fn arguments(&self) -> SmallVec<[&[u8]; 16]> {
-        self.argv.iter().collect()
+        self.argv.slices()
     }
 
     pub(crate) fn is_script(&self) -> bool {
@@ -322,9 +323,9 @@ fn statements_of(
     let multi = decode_transaction(args)?;
     let watches =
         multi.watches.iter().map(|(db, key, token)| Watched { db: *db, key: key.to_vec(), token: *token });
-    let statements = multi
-        .commands
-        .iter()
-        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.caller.clone())));
-    Some((watches.collect(), statements.collect::<Option<_>>()?))
+    let mut statements = Vec::with_capacity(multi.commands.len());
+    for it in &multi.commands {
+        statements.push(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.caller.clone()));
+    }
+    Some((watches.collect(), statements))
 }

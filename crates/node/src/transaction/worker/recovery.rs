@@ -106,7 +106,7 @@ impl TransactionRunner<'_> {
     /// Has the primaries remove the outcome records that no participant needs any more.
     pub(super) fn send_forgettable(&mut self) {
         let mut outcomes = std::mem::take(&mut self.transactions.forgettable);
-        outcomes.sort_unstable();
+        outcomes.sort_unstable_by_key(|(partition, _)| *partition);
         let partitions = outcomes.chunk_by(|a, b| a.0 == b.0).map(|of_one| of_one[0].0);
         for (node, routes) in routes_by_primary(self.env, partitions) {
             let Some(node) = node else { continue };

@@ -161,10 +161,10 @@ impl Transactions {
                 key
             }
             None => {
-                let mut group = Group::new(member, env.shared.transactions.next_age_us());
+                let mut group = Box::new(Group::new(member, env.shared.transactions.next_age_us()));
                 self.last_number += 1;
                 group.number = self.last_number;
-                let key = self.groups.insert(Some(Box::new(group)));
+                let key = self.groups.insert(Some(group));
                 self.ready.push_back(key);
                 key
             }

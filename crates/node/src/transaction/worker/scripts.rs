@@ -20,7 +20,6 @@ use crate::wire::Scope;
 use crate::worker::env::Env;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
-use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
 use stdx::hash::hash64;
@@ -188,7 +187,7 @@ impl TransactionRunner<'_> {
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
-        let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
+        let argv = called.argv.slices();
         let args = Args::new(&argv);
         let mut bytes = Vec::new();
         let mut refused = Vec::new();
@@ -230,7 +229,7 @@ impl TransactionRunner<'_> {
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
-        let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
+        let argv = called.argv.slices();
         let args = Args::new(&argv);
         let way = choose_way(self.env, attempt, script.db, command, args);
         if way == Way::Postponed {
@@ -295,7 +294,7 @@ impl TransactionRunner<'_> {
         let rounds = &mut attempt.rounds;
         let timer = rounds.timers.open(1);
         let of_script = std::mem::replace(&mut rounds.timers.current, timer);
-        let argv: SmallVec<[&[u8]; 16]> = call.called.argv.iter().collect();
+        let argv = call.called.argv.slices();
         let Next::Done(answer) = planner(self.env, rounds, call.command, Args::new(&argv), context).begin()
         else {
             unreachable!("only calls of one round are guessed")
@@ -386,7 +385,7 @@ fn go_on_with_call(
     let next = match next {
         Next::Done(answer) => Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version))),
         Next::Wait(plan) => {
-            let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
+            let argv = call.1.argv.slices();
             let context = context_of_call(context, script, call.0, &call.1);
             resume_timed(env, &mut planner(env, &mut attempt.rounds, call.0, Args::new(&argv), context), plan)
         }

@@ -177,8 +177,8 @@ impl SplitRead {
 /// The response to a coordinator's message, if that is one MGET without locks which can be read at once.
 pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> Option<Vec<u8>> {
     let mut argv = ArgvIter { bytes: message };
-    Header::decode(argv.next()?)
-        .filter(|header| header.kind == Kind::Step(End::Unlocked) && !header.is_counted)?;
+    Header::kind_of(ArgvIter { bytes: message }).filter(|kind| *kind == Kind::Step(End::Unlocked))?;
+    Header::decode(argv.next()?).filter(|header| !header.is_counted)?;
     let _participants = argv.next()?;
     let (operation, arguments) = Operation::decode(&mut argv)?;
     let [MGET, keys @ ..] = &arguments[..] else { return None };

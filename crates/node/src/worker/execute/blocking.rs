@@ -10,7 +10,6 @@ use crate::worker::execute::LocalRunner;
 use crate::worker::request::{Outcome, meta_of};
 use commands::table::Blocking;
 use commands::{Args, Command, Run};
-use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
 impl LocalRunner<'_> {
@@ -23,7 +22,7 @@ impl LocalRunner<'_> {
         routes: &[Route],
         reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
-        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let argv = request.argv.slices();
         let args = Args::new(&argv);
         let (command, blocking) = row_of(args);
         let meta = meta_of(request, self.env.now);
@@ -46,7 +45,7 @@ impl LocalRunner<'_> {
         routes: &[Route],
         reply_to: ReplyTo,
     ) -> Result<Polled, Refusal> {
-        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let argv = request.argv.slices();
         let args = Args::new(&argv);
         let (command, blocking) = row_of(args);
         let meta = meta_of(request, self.env.now);
@@ -65,7 +64,7 @@ impl LocalRunner<'_> {
         if routes.is_empty() {
             return Ok(());
         }
-        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let argv = request.argv.slices();
         let args = Args::new(&argv);
         let (command, _) = row_of(args);
         let meta = meta_of(request, self.env.now);

@@ -208,8 +208,9 @@ impl<T> Operation<T> {
     /// The reply of each part, which is empty if it has none.
     #[inline]
     pub(crate) fn take_replies(&mut self) -> Vec<Vec<u8>> {
-        let reply = |part| if let Part::Done(reply) = part { reply } else { Vec::new() };
-        std::mem::take(&mut self.parts).into_iter().map(reply).collect()
+        let reply =
+            |part: &mut Part| if let Part::Done(reply) = part { std::mem::take(reply) } else { Vec::new() };
+        self.parts.iter_mut().map(reply).collect()
     }
 
     fn open_targets(&self) -> impl Iterator<Item = (usize, &Target)> {

@@ -42,7 +42,6 @@ use commands::fast_op::Client;
 use commands::session::Session;
 use commands::{Args, Command, Placed, ReadCtx, Run, Shortcut, WriteCtx, fast_op};
 use protocol::{Reply, Version};
-use smallvec::SmallVec;
 use std::ops::Range;
 use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
@@ -87,7 +86,7 @@ pub(crate) struct CommitContext<'w> {
     /// Recipient of the next commit notification, if one is needed: the slot is that of the next reply.
     pub(crate) reply_to: ReplyTo,
     pub(crate) to_come: RepliesToCome,
-    pub(crate) garbage: SmallVec<[Garbage; 1]>,
+    pub(crate) garbage: Vec<Garbage>,
     pub(crate) wall: Wall,
     /// Blocked clients that may find data now.
     pub(crate) woken: Vec<Wake>,
@@ -305,7 +304,7 @@ impl<'w> BatchRunner<'w> {
                 to_replicate,
                 now: env.now,
                 wait_for_in_sync: env.node.config.wait_for_in_sync,
-                garbage: SmallVec::new(),
+                garbage: Vec::new(),
                 wall: env.wall,
                 woken: Vec::new(),
             },
@@ -316,7 +315,9 @@ impl<'w> BatchRunner<'w> {
     #[inline(always)]
     pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
         drop(self.lock);
-        self.commit.garbage.into_iter().for_each(|garbage| self.shared.node.free(garbage));
+        for garbage in self.commit.garbage {
+            self.shared.node.free(garbage);
+        }
         (self.lookups, self.commit.woken)
     }
 

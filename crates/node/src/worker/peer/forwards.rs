@@ -27,7 +27,7 @@ impl Forward {
 
 impl PeerLinks {
     /// Adds a request to those in flight; [`PeerLinks::take_forward`] removes it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add_forward(&mut self, forward: Forward) -> SlabId {
         if let Some(connection) = forward.part_of {
             *self.parts_sent.entry(connection).or_insert(0) += 1;
@@ -80,8 +80,9 @@ impl PeerLinks {
     }
 
     /// Removes a forwarded command from those in flight.
+    #[inline(always)]
     pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
-        let forward = self.forwards.remove(key)?;
+        let forward = self.forwards.get(key)?;
         if let Some(batch) = forward.batch {
             self.batching.end_request(batch);
         }
@@ -93,7 +94,7 @@ impl PeerLinks {
                 self.parts_sent.remove(&connection);
             }
         }
-        Some(forward)
+        self.forwards.remove(key)
     }
 }
 

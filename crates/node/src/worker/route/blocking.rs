@@ -39,7 +39,6 @@ use crate::worker::route::{attempt_routed, submit};
 use commands::Args;
 use commands::table::{Blocking, Wait};
 use protocol::Reply;
-use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::time::Duration;
 use stdx::Mono;
@@ -129,7 +128,7 @@ fn begin_round(worker: &mut Worker, key: SlabId) {
     let command = blocked.command;
     let blocked_for = blocked.reply_to;
     let request = blocked.request.clone();
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     let args = Args::new(&argv);
     if let Some(error) =
         refusal_of_waiting(&worker.clients, &worker.env, blocked_for, request.db, command, args)
@@ -172,7 +171,7 @@ fn send_attempt(worker: &mut Worker, key: SlabId, request: &Request) {
 /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
 fn send_part(worker: &mut Worker, key: SlabId, round: u64, request: &Request, deadline: Mono) {
     let reply_to = worker.env.reply_to(Owner::Blocked(key), round);
-    let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let list = request.argv.slices();
     let meta = meta_of(request, deadline);
     let mut out = Vec::new();
     let Some(command) = request.scope.command(Args::new(&list)) else {

@@ -13,7 +13,6 @@ use crate::worker::route::metadata::answer_follow;
 use crate::worker::route::peer_queries::serve_query;
 use crate::worker::route::{run_here, submit};
 use commands::{Args, Command};
-use smallvec::SmallVec;
 use std::borrow::Cow;
 use stdx::{Mono, NodeId};
 
@@ -137,7 +136,7 @@ fn serve_own_part(worker: &mut Worker, message: &Message, reply_to: ReplyTo, dea
         Message::Query(query) => return serve_query(worker, query, reply_to),
         Message::Command(request) => {
             debug_assert_eq!(request.scope, Scope::Node, "other commands are routed");
-            let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+            let argv = request.argv.slices();
             let args = Args::new(&argv);
             let command = request.scope.command(args).expect("it has been found before");
             let meta = meta_of(request, deadline);

@@ -23,7 +23,6 @@ use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::request::{is_ordered, orders_by_commit};
 use commands::{Args, Command, ConnectionOp, Properties, Run};
-use smallvec::SmallVec;
 use stdx::PartitionId;
 
 /// Whether a command that ends subscriptions must wait for its connection's earlier publishes.
@@ -120,7 +119,7 @@ fn path_of_multi(peers: &PeerLinks, env: &Env, connection: &Connection) -> Path 
     let mut partitions: Vec<_> =
         connection.watches.iter().map(|it| env.routing.layout().partition_of(it.db, &it.key)).collect();
     for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
-        let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+        let argv = queued.argv.slices();
         let named = env.routing.partitions_named(queued.db, queued.command, Args::new(&argv));
         if named.is_empty() {
             return Path::Other;

@@ -197,7 +197,7 @@ fn retry_command(
     {
         return Some(refuse(error, &meta, out));
     }
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     let args = Args::new(&argv);
     let Some(command) = meta.scope.command(args) else { return Some(Outcome::Ready) };
     if only_reads(command)
@@ -264,7 +264,7 @@ fn is_quiet(clients: &Clients, peers: &PeerLinks, owner: Owner) -> bool {
 
 /// Whether a request must not overtake others, and where it goes.
 fn order_of(peers: &PeerLinks, env: &Env, request: &Request) -> (bool, Path) {
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     match request.scope.command(Args::new(&argv)).filter(|_| request.scope != Scope::Multi) {
         Some(command) => (
             is_ordered(env, command, Args::new(&argv)),
@@ -285,7 +285,7 @@ fn unreachable_primary(worker: &Worker, message: &Message) -> Option<NodeId> {
 /// The live primary, if any, of each partition of a command.
 fn primaries_of(env: &Env, message: &Message) -> Option<SmallVec<[Option<NodeId>; 2]>> {
     let request = message.as_command()?;
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     let args = Args::new(&argv);
     let partitions = partitions_of(env, request.scope.command(args)?, args, &meta_of(request, env.now))?;
     // That of a closed database does not exist.

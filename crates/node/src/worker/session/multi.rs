@@ -37,7 +37,6 @@ use commands::other_nodes::Question;
 use commands::session::ReplyMode;
 use commands::table::lookup;
 use commands::{Args, Command, ConnectionOp, Run, transaction as texts};
-use smallvec::SmallVec;
 use stdx::PartitionId;
 
 /// Runs a command of `Run::Connection(_)`; `None` if it has to wait, else whether it answered with an error.
@@ -153,7 +152,7 @@ fn show_queue(worker: &mut Worker, conn_id: SlabId, connection: &Connection, tra
     // Each is shown with the database that it leaves selected.
     let databases = transaction.queue.iter().skip(1).map(|next| next.db).chain([transaction.db]);
     for (Queued { command, argv, .. }, db) in transaction.queue.iter().zip(databases) {
-        let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+        let list = argv.slices();
         let shown = Shown { time: worker.env.wall, db, command, args: Args::new(&list) };
         worker.queues.observer.monitor.hold(
             conn_id,
@@ -190,7 +189,7 @@ fn exec_keyed(
     keyed: &Keyed,
     mode: ReplyMode,
 ) -> bool {
-    let argv: Vec<&[u8]> = keyed.argv.iter().collect();
+    let argv = keyed.argv.slices();
     let partitions: &[PartitionId] = &keyed.partitions;
     let reply_to = worker.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
     let meta = Meta {

@@ -2,7 +2,6 @@
 //! script stops, and then planned like the commands of a MULTI.
 
 use commands::{Args, Properties};
-use smallvec::SmallVec;
 
 use super::{Call, Guesses};
 use crate::transaction::plan::{Answer, Next, Plan};
@@ -41,7 +40,7 @@ impl Guesses {
                 later.take_while(|it| may_lead && it.db == call.db && it.called == call.called).count();
 
             rounds.timers.current = open.timer;
-            let argv: SmallVec<[&[u8]; 16]> = call.called.argv.iter().collect();
+            let argv = call.called.argv.slices();
             let mut planner =
                 planner(env, rounds, call.command, Args::new(&argv), Context { repeats, ..context });
             let next = match plan {
@@ -69,7 +68,7 @@ impl Guesses {
         let first = self.open.len() - self.queued.len();
         for (queued, open) in self.queued.iter_mut().zip(&self.open[first..]) {
             let call = &self.log[open.at].call;
-            let argv: SmallVec<[&[u8]; 16]> = call.called.argv.iter().collect();
+            let argv = call.called.argv.slices();
             let args = Args::new(&argv);
             let Some(may_read) = named.add(env, call.command, args) else { return };
             if may_read && queued.plan.is_none() {

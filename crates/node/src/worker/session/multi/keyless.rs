@@ -16,7 +16,6 @@ use crate::worker::route::notes::pass_notes;
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use protocol::{Reply, Version};
-use smallvec::SmallVec;
 use stdx::Mono;
 
 /// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
@@ -121,7 +120,7 @@ fn observe_queued(
 ) {
     worker.env.now = worker.env.node.clock.mono();
     let nanos = worker.env.now.0 - started.0;
-    let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+    let argv = argv.slices();
     worker.queues.calls.count(command, nanos, reply);
     worker.queues.calls.count_nested(reply);
     worker.queues.calls.log_if_slow(&worker.env.limits, command, Args::new(&argv), nanos);
@@ -141,7 +140,7 @@ fn end_exec(worker: &mut Worker, conn_id: SlabId, reply_to: ReplyTo, reply: Vec<
 fn late_refusal(worker: &mut Worker, conn_id: SlabId, queued: &Queued) -> Option<String> {
     let connection = worker.clients.get_mut(conn_id)?;
     refresh_user(&worker.blocking, &worker.env, conn_id, connection);
-    let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+    let argv = queued.argv.slices();
     refusal_in_exec(&worker.env, connection, queued.db, queued.command, Args::new(&argv))
 }
 
@@ -157,7 +156,7 @@ pub(crate) fn run_late(
     let Some(mut connection) = worker.clients.take(conn_id) else {
         return (Vec::new(), None);
     };
-    let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+    let list = argv.slices();
     let mut bytes = Vec::new();
     let mut query = None;
     let mut reply = Reply::new(&mut bytes, connection.session.version);
