@@ -282,6 +282,8 @@ fn a_node_that_has_missed_a_switch_is_up_again_only_once_it_knows() {
             run.ask(at(0, 0), &format!("REPLICAOF {address}"))?;
             run.work(pause)?;
             run.inflict(Fault::Repair(0));
+            // What it sends is quick, and the log is slow to reach it.
+            run.pair.sites[0].conditions.delay(host.node, SECOND / 10);
             run.until("it is up", |run| {
                 run.pair.sites[0].invariants.newest.members.values().all(|it| it.is_alive())
             })?;
