@@ -2,11 +2,9 @@
 
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState};
 use cluster::planner::{self, PlanLimits};
-use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
-use commands::info::InfoData;
 use hypercache::config::IoBackend;
 use hypercache::io::{Backend, Handle, Settings, Threads};
-use node::{Ended, Limits, NodeConfig, Platform, ProposalAnswer, ProposalOutcome, Shared};
+use node::{Limits, NodeConfig, Platform, ProposalAnswer, ProposalOutcome, Shared};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, OnceLock};
@@ -24,18 +22,6 @@ struct TestPlatform {
 }
 
 impl Platform for TestPlatform {
-    fn config(&self) -> Vec<(String, String)> {
-        Vec::new()
-    }
-
-    fn config_set(&self, _pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        Ok(())
-    }
-
-    fn config_rewrite(&self) -> Result<(), String> {
-        Ok(())
-    }
-
     fn propose(&self, _command: MapCommand, answer: ProposalAnswer) {
         answer(ProposalOutcome::Failed("there is no cluster".to_owned()));
     }
@@ -43,24 +29,6 @@ impl Platform for TestPlatform {
     fn limits(&self) -> Limits {
         self.limits
     }
-
-    fn complete_info(&self, _info: &mut InfoData) {}
-
-    fn health(&self, _node: NodeId) -> NodeHealth {
-        NodeHealth::Up
-    }
-
-    fn save(&self, _ended: Option<Ended>) -> Result<(), SaveError> {
-        Err(SaveError::Failed("nothing is kept on disk".to_owned()))
-    }
-
-    fn shutdown(&self, _mode: ShutdownMode, _asker: Option<Ended>) {}
-
-    fn abort_shutdown(&self) -> bool {
-        false
-    }
-
-    fn purge_memory(&self) {}
 }
 
 /// A served node, stopped when dropped.

@@ -19,12 +19,17 @@ use stdx::stores::Compression;
 use store::Garbage;
 use store::eviction::Policy;
 
-/// The process services that a node uses.
+/// The process services that a node uses. The defaults are those of a process without directives or files.
 pub trait Platform: Send + Sync {
     /// Every directive as (name, value).
-    fn config(&self) -> Vec<(String, String)>;
+    fn config(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
     /// Changes all directives or none.
-    fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError>;
+    fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
+        let name = pairs.first().map_or(String::new(), |(name, _)| (*name).to_owned());
+        Err(ConfigError::Unknown { name })
+    }
     /// Returns all directives or none to the values that the node was started with; gives their proper names.
     fn config_unset(&self, names: &[String]) -> Result<Vec<String>, ConfigError> {
         names.first().map_or(Ok(Vec::new()), |name| Err(ConfigError::Unknown { name: name.clone() }))
@@ -48,7 +53,9 @@ pub trait Platform: Send + Sync {
     /// Applies values that were set at other nodes; `None` restores this node's own.
     fn config_adopt(&self, _values: &[(&str, Option<&str>)]) {}
     /// Writes the configuration back to its file.
-    fn config_rewrite(&self) -> Result<(), String>;
+    fn config_rewrite(&self) -> Result<(), String> {
+        Err("The server is running without a config file".to_owned())
+    }
     /// The command names and databases that this node offers; read once.
     fn dialect(&self) -> Dialect {
         Dialect::default()
@@ -93,19 +100,25 @@ pub trait Platform: Send + Sync {
     /// are short-lived and must not cause evictions.
     fn set_apart(&self, _is_apart: bool) {}
     /// Adds what only the process knows: its memory, processor time, ports, Raft and gossip state.
-    fn complete_info(&self, info: &mut InfoData);
+    fn complete_info(&self, _info: &mut InfoData) {}
     /// What gossip thinks of a member.
-    fn health(&self, node: NodeId) -> NodeHealth;
+    fn health(&self, _node: NodeId) -> NodeHealth {
+        NodeHealth::Up
+    }
     /// Starts saving all data to disk. Another thread calls `ended` when the save has finished.
-    fn save(&self, ended: Option<Ended>) -> Result<(), SaveError>;
+    fn save(&self, _ended: Option<Ended>) -> Result<(), SaveError> {
+        Err(SaveError::Failed("nothing is kept on disk".to_owned()))
+    }
     /// Abandons the save in progress; false if there is none, or if a client waits for it.
     fn cancel_save(&self) -> bool {
         false
     }
     /// Starts a shutdown, perhaps after a save; `asker` is called if the process does not stop after all.
-    fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>);
+    fn shutdown(&self, _mode: ShutdownMode, _asker: Option<Ended>) {}
     /// Aborts a shutdown; false if none is in progress.
-    fn abort_shutdown(&self) -> bool;
+    fn abort_shutdown(&self) -> bool {
+        false
+    }
     /// Frees a large value, on the lazy-free thread if there is one.
     fn discard(&self, garbage: Garbage) {
         drop(garbage);
@@ -127,7 +140,7 @@ pub trait Platform: Send + Sync {
         None
     }
     /// Gives free memory back to the system.
-    fn purge_memory(&self);
+    fn purge_memory(&self) {}
     /// Has another thread do that, if memory is short.
     fn purge_memory_soon(&self) {}
     /// Does it now, if a burst of allocations on top of the free pages could exceed `limit`.

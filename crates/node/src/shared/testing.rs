@@ -1,9 +1,8 @@
 //! A node without workers, for unit tests.
 
 use super::{NodeConfig, Shared};
-use crate::base::platform::{Ended, Limits, Platform};
+use crate::base::platform::{Limits, Platform};
 use crate::base::proposal::ProposalAnswer;
-use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Clock, NodeId, Wall};
@@ -24,29 +23,8 @@ pub(crate) fn node(id: u64) -> Arc<Shared> {
 struct Bare;
 
 impl Platform for Bare {
-    fn config(&self) -> Vec<(String, String)> {
-        Vec::new()
-    }
-    fn config_set(&self, _: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        unreachable!()
-    }
-    fn config_rewrite(&self) -> Result<(), String> {
-        unreachable!()
-    }
     fn propose(&self, _: cluster::MapCommand, _: ProposalAnswer) {}
     fn limits(&self) -> Limits {
         Limits::default()
     }
-    fn complete_info(&self, _: &mut commands::info::InfoData) {}
-    fn health(&self, _: NodeId) -> NodeHealth {
-        NodeHealth::Up
-    }
-    fn save(&self, _: Option<Ended>) -> Result<(), SaveError> {
-        unreachable!()
-    }
-    fn shutdown(&self, _: ShutdownMode, _: Option<Ended>) {}
-    fn abort_shutdown(&self) -> bool {
-        false
-    }
-    fn purge_memory(&self) {}
 }

@@ -2,12 +2,10 @@
 
 use cluster::map::MapCommand;
 use commands::events::Events;
-use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
-use commands::info::InfoData;
-use node::{Ended, Limits, Platform, ProposalAnswer};
+use commands::host::ConfigError;
+use node::{Limits, Platform, ProposalAnswer};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use stdx::NodeId;
 
 #[derive(Default)]
 pub(crate) struct TestPlatform {
@@ -34,10 +32,6 @@ impl Platform for TestPlatform {
         None
     }
 
-    fn config(&self) -> Vec<(String, String)> {
-        Vec::new()
-    }
-
     fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
         if let [("notify-keyspace-events", letters)] = pairs
             && let Some(events) = std::str::from_utf8(letters).ok().and_then(Events::parse)
@@ -47,10 +41,6 @@ impl Platform for TestPlatform {
         }
         let name = pairs.first().map_or(String::new(), |(name, _)| (*name).to_owned());
         Err(ConfigError::Unknown { name })
-    }
-
-    fn config_rewrite(&self) -> Result<(), String> {
-        Err("The server is running without a config file".to_owned())
     }
 
     fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
@@ -63,22 +53,6 @@ impl Platform for TestPlatform {
 
     fn memory_used(&self) -> Option<u64> {
         Some(self.allocated.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
-    }
-
-    fn complete_info(&self, _info: &mut InfoData) {}
-
-    fn health(&self, _node: NodeId) -> NodeHealth {
-        NodeHealth::Up
-    }
-
-    fn save(&self, _ended: Option<Ended>) -> Result<(), SaveError> {
-        Err(SaveError::Failed("nothing is kept on disk".to_owned()))
-    }
-
-    fn shutdown(&self, _mode: ShutdownMode, _asker: Option<Ended>) {}
-
-    fn abort_shutdown(&self) -> bool {
-        false
     }
 
     fn purge_memory(&self) {
