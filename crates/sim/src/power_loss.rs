@@ -46,8 +46,8 @@ pub(crate) fn play(world: &mut World) -> Result<(), String> {
     let has_old_disk = world.setup.is_persistent && world.setup.seed.is_multiple_of(2);
     let mut run = Run { world, clients: Vec::new(), outage: 0, recovered: Vec::new() };
     // Below the latest level, an outage during a save may leave snapshots of different moments.
-    if !run.world.setup.is_persistent && run.world.finalize(0) {
-        run.world.until(PATIENCE, |it| it.invariants.newest.feature_level() == cluster::FeatureLevel::LATEST);
+    if !run.world.setup.is_persistent {
+        run.finish_upgrade();
     }
     run.heal()?;
     (0..OUTAGES).try_for_each(|_| run.lose_power())?;
@@ -112,6 +112,13 @@ impl Run<'_> {
             }
         }
         Err("SAVE does not end".to_owned())
+    }
+
+    fn finish_upgrade(&mut self) {
+        if self.world.finalize(0) {
+            self.world
+                .until(PATIENCE, |it| it.invariants.newest.feature_level() == cluster::FeatureLevel::LATEST);
+        }
     }
 
     fn start_all_but(&mut self, late: usize) {

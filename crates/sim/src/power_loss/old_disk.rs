@@ -35,6 +35,8 @@ impl Archive for SetAside {
 
 impl Run<'_> {
     pub(super) fn return_with_an_old_disk(&mut self) -> Result<(), String> {
+        // Copies are set aside only from the latest level on.
+        self.finish_upgrade();
         let nodes = self.world.setup.nodes;
         let old = self.world.random.below(nodes as u64) as usize;
         let late = (old + 1) % nodes;
