@@ -107,7 +107,7 @@ impl Memory {
             let used = self.usage.kept_bytes();
             self.credits.revoke();
             let keeps_some =
-                (self.usage.data.overhead_bytes.load(Relaxed) + 1..used).contains(&limits.memory_bytes_max);
+                (self.usage.overhead_bytes.load(Relaxed) + 1..used).contains(&limits.memory_bytes_max);
             let evicts =
                 limits.eviction != store::eviction::Policy::NoEviction || self.eviction.has_store_policies();
             self.credits.descend_from(

@@ -58,6 +58,7 @@ pub(crate) struct Usage {
     pub(crate) backlog_bytes: AtomicU64,
     /// What followers may keep allocated beside that, without counting as overhead.
     pub(crate) idle_backlog_bytes: AtomicU64,
+    pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
     /// Bytes in each worker's buffers; `u64::MAX` if unknown.
@@ -82,6 +83,7 @@ impl Usage {
             backup_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
             idle_backlog_bytes: AtomicU64::new(0),
+            overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
             workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
             buffered_bytes: (0..node.config.workers).map(|_| AtomicU64::new(0)).collect(),
@@ -117,7 +119,7 @@ impl Usage {
             samples.pop_front();
         }
         let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
-        self.data.overhead_bytes.store(self.data.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
+        self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
     }
 
     /// The memory state without evicting. Bytes waiting for lazy free cause no eviction and no refusal.
@@ -138,7 +140,7 @@ impl Usage {
         if planted("evict-for-what-is-in-transit") {
             return self.allocated_bytes();
         }
-        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.data.overhead_bytes.load(Relaxed)
+        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
     }
 
     /// What is counted exactly, but in no partition.
@@ -166,7 +168,7 @@ impl Usage {
 
     /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
-        let others = self.bytes_beside_data() + self.data.overhead_bytes.load(Relaxed);
+        let others = self.bytes_beside_data() + self.overhead_bytes.load(Relaxed);
         self.allocated_bytes().saturating_sub(data_bytes + others)
     }
 
@@ -270,6 +272,7 @@ impl Usage {
         }
         let rest =
             self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
+        self.data.other_bytes.store(rest + self.bytes_beside_data(), Relaxed);
         self.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
         for queue in [&self.client_reservations, &self.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
@@ -291,7 +294,7 @@ mod tests {
                 now = now + Duration::from_millis(50);
                 memory.estimate_overhead(now, rest, transit);
             }
-            memory.data.overhead_bytes.load(Relaxed)
+            memory.overhead_bytes.load(Relaxed)
         };
         assert_eq!(after(2, 1_000, 0), 1_000);
         assert_eq!(after(0, 90_000, 0), 1_000, "a burst that no worker knows of");

@@ -1,6 +1,6 @@
 //! A cluster that holds far more than its memory: restarts, a backup, a standby and lowered limits lose nothing.
 
-use super::corpus::{Corpus, TIMEOUT, connect};
+use super::corpus::{Corpus, TIMEOUT, connect, settle};
 use crate::scenarios::stores::tool;
 use harness::Result;
 use harness::cluster::{Cluster, Options, peak_resident_bytes};
@@ -97,7 +97,7 @@ pub(super) fn check_limits(context: &Context, corpora: &[Corpus], report: &mut R
         }
         corpus.write(&mut client, 0..keys)?;
         call(&mut client, limit)?;
-        super::corpus::settle(&mut client)?;
+        settle(&mut client)?;
         report.exactly(
             &format!("keys lost {} {limit}", if is_first { "under" } else { "by" }),
             corpus.count_wrong(&mut client, 0..keys)?,
@@ -125,6 +125,8 @@ pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report)
                 _ => {}
             }
         }
+        // The samples of a training come on top of the limit while it runs.
+        settle(&mut client)?;
         let percent = 100.0 * client.figure("memory", "used_memory")? as f64 / LIMIT_BYTES as f64;
         report.at_most(&format!("memory after {command}"), percent, 105.0, "%");
     }

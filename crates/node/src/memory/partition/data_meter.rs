@@ -89,8 +89,8 @@ pub(crate) struct DataMeter {
     /// `maxmemory`, and whether any policy evicts.
     pub(crate) limit: AtomicU64,
     pub(crate) evicts: AtomicBool,
-    /// What counts against the limit beside the data, such as connections and scripts.
-    pub(crate) overhead_bytes: AtomicU64,
+    /// All that was in use beside the data at the last survey. The overhead in it is known only a second later.
+    pub(crate) other_bytes: AtomicU64,
     /// What transactions have reserved for their workspaces.
     pub(crate) workspace_bytes: AtomicU64,
     /// The sizes of the large ones.
@@ -122,7 +122,7 @@ impl DataMeter {
             last_mark: AtomicU64::new(0),
             limit: AtomicU64::new(0),
             evicts: AtomicBool::new(false),
-            overhead_bytes: AtomicU64::new(0),
+            other_bytes: AtomicU64::new(0),
             workspace_bytes: AtomicU64::new(0),
             transactions: Mutex::default(),
             uncounted_bytes: AtomicU64::new(0),
@@ -175,7 +175,7 @@ impl store::Room for DataMeter {
     }
 
     fn has_free(&self, bytes: u64) -> bool {
-        self.allows(0, bytes + self.overhead_bytes.load(Relaxed))
+        self.allows(0, bytes + self.other_bytes.load(Relaxed))
     }
 
     fn allows(&self, from: u64, to: u64) -> bool {
