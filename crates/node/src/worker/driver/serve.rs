@@ -361,7 +361,7 @@ fn show_ahead(
     let addr = &connection.session.addr;
     match command.run {
         Run::Script(_) => {
-            monitor.add(&worker.env.shared.telemetry, conn_id, addr, connection.next_slot(), shown)
+            monitor.add(&worker.env.shared.telemetry, conn_id, addr, connection.next_slot(), shown);
         }
         _ if observe::may_be_refused(command) => {
             monitor.hold(conn_id, addr, connection.next_slot(), shown, false);

@@ -59,7 +59,7 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Doubts(asked) => return resolve_doubts(worker, &asked, &parts),
         Then::Backup { connection, from } => {
             return with_feeder(worker, |it| {
-                backup_answered(it, connection, from, parts.pop().unwrap_or_default())
+                backup_answered(it, connection, from, parts.pop().unwrap_or_default());
             });
         }
         Then::Pull(connection) => return with_feeder(worker, |it| pull_answered(it, connection, parts)),
