@@ -47,7 +47,7 @@ pub(crate) struct LocalNode {
     pub(crate) events: KeyspaceEvents,
     pub(super) hash_seed: AtomicU64,
     /// See [`LocalNode::round_trip`].
-    round_trip_nanos: AtomicU64,
+    round_trip_nanos: CachePadded<AtomicU64>,
     mailboxes: Vec<Mailbox>,
 }
 
@@ -69,7 +69,7 @@ impl LocalNode {
             stats: AllStats::new(config.workers),
             events: KeyspaceEvents::default(),
             hash_seed: AtomicU64::new(0),
-            round_trip_nanos: AtomicU64::new(0),
+            round_trip_nanos: CachePadded::default(),
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
             shortcuts,
             config,
