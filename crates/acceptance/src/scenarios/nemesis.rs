@@ -91,6 +91,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         counted_rounds += if is_counted { rounds } else { 0 };
         clusters.push((seed, options, nodes, rounds, is_counted));
     }
+    let has_read_leases = clusters.iter().any(|it| !options::may_lose(&it.1));
     for (seed, options, nodes, rounds, is_counted) in clusters {
         let run = Run {
             context,
@@ -128,7 +129,9 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     } else {
         report.skip("the count of multi-key operations: every cluster was larger, or had `acks primary`");
     }
-    report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
+    if has_read_leases {
+        report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
+    }
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
     outage::run(context, &mut report, &mut Random::seeded(first_seed))?;
     Ok(report)
