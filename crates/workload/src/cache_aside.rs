@@ -153,7 +153,7 @@ impl CacheAside {
         };
         (operation.outcome, operation.replies) =
             interpreted.map_err(|text| Violation::new(Anomaly::UnexpectedReply, &text, &[&operation]))?;
-        let has_run = operation.is_acknowledged() && !operation.replies.iter().any(request::is_out_of_memory);
+        let has_run = operation.is_acknowledged() && !operation.replies.iter().any(request::is_refused_write);
         if has_run { self.answered(intent, &operation, figures) } else { Ok(()) }
     }
 

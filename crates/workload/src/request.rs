@@ -79,8 +79,8 @@ fn error_text(reply: &Value) -> Option<String> {
     }
 }
 
-pub(crate) fn is_out_of_memory(reply: &Value) -> bool {
-    error_text(reply).is_some_and(|text| code(&text) == "OOM")
+pub(crate) fn is_refused_write(reply: &Value) -> bool {
+    error_text(reply).is_some_and(|text| matches!(code(&text), "OOM" | "MISCONF"))
 }
 
 /// What an error of the cluster means; `None` for any other reply, the errors of commands included.
@@ -118,11 +118,11 @@ pub(crate) fn interpret(form: Form, replies: &[Value]) -> Result<(Outcome, Vec<V
         (_, _, Value::Array(inner), _) => match inner.iter().find_map(cluster_error) {
             None => return Ok((Outcome::Committed, inner.clone())),
             Some(in_doubt @ Outcome::InDoubt(_)) => in_doubt,
-            // As in Redis, `redis.pcall` returns OOM until the script has written something.
-            Some(refused) if matches!(form, Form::Script(_)) && inner.iter().all(is_out_of_memory) => refused,
+            // As in Redis, `redis.pcall` returns these errors for single writes.
+            Some(refused) if matches!(form, Form::Script(_)) && inner.iter().all(is_refused_write) => refused,
             Some(_)
                 if matches!(form, Form::Script(_))
-                    && inner.iter().all(|it| is_out_of_memory(it) || cluster_error(it).is_none()) =>
+                    && inner.iter().all(|it| is_refused_write(it) || cluster_error(it).is_none()) =>
             {
                 return Ok((Outcome::Committed, inner.clone()));
             }

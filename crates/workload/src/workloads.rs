@@ -217,7 +217,7 @@ impl Workloads {
             Ok((outcome, replies)) => {
                 operation.outcome = outcome;
                 operation.replies.extend(replies);
-                return operation.remove_answered(|_, reply| request::is_out_of_memory(reply));
+                return operation.remove_answered(|_, reply| request::is_refused_write(reply));
             }
             Err(unexpected) => unexpected,
         };
