@@ -90,7 +90,7 @@ pub(crate) struct DataMeter {
     pub(crate) limit: AtomicU64,
     pub(crate) evicts: AtomicBool,
     /// All that was in use beside the data at the last survey. The overhead in it is known only a second later.
-    pub(crate) other_bytes: AtomicU64,
+    pub(crate) other_bytes: CachePadded<AtomicU64>,
     /// What transactions have reserved for their workspaces.
     pub(crate) workspace_bytes: AtomicU64,
     /// The sizes of the large ones.
@@ -122,7 +122,7 @@ impl DataMeter {
             last_mark: AtomicU64::new(0),
             limit: AtomicU64::new(0),
             evicts: AtomicBool::new(false),
-            other_bytes: AtomicU64::new(0),
+            other_bytes: CachePadded::default(),
             workspace_bytes: AtomicU64::new(0),
             transactions: Mutex::default(),
             uncounted_bytes: AtomicU64::new(0),
