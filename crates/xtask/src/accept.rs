@@ -70,9 +70,9 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     run(root, build.program("acceptance")?, &arguments)
 }
 
-/// With the profile of tests, which optimises `node` and the crates below it a little, and checks debug assertions.
+/// Optimised, and with debug assertions.
 fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
-    let build = Build::run(root, &["--package", "sim", "--features", "simulator"])?;
+    let build = Build::run(root, &["--profile=campaign", "--package", "sim", "--features", "simulator"])?;
     run(root, build.program("simulate")?, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
