@@ -74,7 +74,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId, PartitionId};
 
@@ -109,11 +109,9 @@ pub struct Shared {
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
     key_counts: Mutex<key_counts::KeyCounts>,
-    pub(crate) users: UserState,
+    pub(crate) users: Arc<UserState>,
     pub(crate) libraries: LibraryState,
     pub(crate) store_progress: stores::StoreProgress,
-    /// How often directives were changed while the server runs.
-    pub(crate) limits_version: AtomicU64,
     /// Receivers of key changes, for client-side caching.
     pub(crate) listeners: Listeners,
     /// The script cache.
@@ -124,11 +122,8 @@ pub struct Shared {
     /// When a part of a long record was sent last, in monotonic nanoseconds.
     pub(crate) part_sent_at: AtomicU64,
     pub(crate) memory: Memory,
-    /// The settings of the map, and newer ones that were made here.
-    settings: Mutex<cluster::ClusterSettings>,
+    pub(crate) settings: settings::Settings,
     hash_key: AtomicU64,
-    /// For the answers to proposals that lead to further ones.
-    this: std::sync::Weak<Shared>,
     pub(crate) cache_leases: Arc<store::CacheLeaseCounters>,
     pub(crate) tag_writes: Arc<store::TagWrites>,
     pub(crate) senders: senders::Senders,
@@ -137,8 +132,6 @@ pub struct Shared {
     pub(crate) indexes: Indexes,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
-    /// Held while values are derived from the directives, so that older ones cannot overwrite newer ones.
-    deriving: Mutex<()>,
     pub(crate) clients: ClientRegistry,
     pub(crate) durability: Arc<Durability>,
     pub(crate) telemetry: Telemetry,
@@ -173,24 +166,21 @@ impl Shared {
         let node = Arc::new(LocalNode::new(config, clock, platform));
         let (memory, durability) = (Memory::new(&node), Arc::default());
         let cuts = Arc::new(Cuts::new(&node, &memory.usage, &durability));
-        Arc::new_cyclic(|this| Shared {
-            this: std::sync::Weak::clone(this),
+        let users = Arc::new(UserState::new(&node, node.platform.first_users()));
+        Arc::new(Shared {
             telemetry: Telemetry::new(&node),
             backups: BackupState::new(&node, &memory.usage),
             archived: archive::Archived::default(),
             followers: Followers::new(&node, &memory.usage, &cuts),
             site_state: site::SiteState::new(workers),
             clients: ClientRegistry::new(node.me(), node.clock.wall_us()),
-            deriving: Mutex::default(),
             dialect: Arc::new(node.platform.dialect()),
             read_leases: read_leases::ReadLeases::default(),
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
             key_counts: Mutex::default(),
-            users: UserState::new(&node, node.platform.first_users()),
             libraries: LibraryState::new(workers),
             store_progress: stores::StoreProgress::new(workers),
-            limits_version: AtomicU64::new(0),
             listeners: Listeners::new(workers),
             scripts: ScriptCache::new(workers),
             running_scripts: (0..workers).map(|_| CachePadded::default()).collect(),
@@ -201,12 +191,13 @@ impl Shared {
             indexes: Indexes::new(&node, &memory.usage),
             expiry_behind_until: AtomicU64::new(0),
             started: node.clock.mono(),
-            settings: Mutex::default(),
+            settings: settings::Settings::new(&node, &users),
             hash_key: AtomicU64::new(hash_key),
             cache_leases: Arc::default(),
             tag_writes: Arc::default(),
             wall_origin,
             transactions: SharedTransactions::new(&node),
+            users,
             memory,
             durability,
             cuts,
@@ -217,6 +208,20 @@ impl Shared {
     /// This node.
     pub fn me(&self) -> NodeId {
         self.node.me()
+    }
+
+    /// Applies the settings of `map` that are new to this node.
+    pub fn follow_settings(&self, map: &ClusterMap) {
+        self.memory.compression.follow_map(map, self.node.me());
+        if let Some(key) = map.hash_key() {
+            self.hash_key.store(key, Ordering::Relaxed);
+        }
+        self.settings.follow_map(map);
+    }
+
+    /// What this node seeds the key hash with, beside the cluster's id.
+    pub fn hash_key(&self) -> u64 {
+        self.hash_key.load(Ordering::Relaxed)
     }
 
     /// The users as they are now.

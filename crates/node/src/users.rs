@@ -7,9 +7,13 @@
 //! The client's node checks a command when it arrives ([`admit`]), and again if it has waited ([`worker`]). The calls of
 //! a script are checked where it runs, so a restricted user travels with it ([`script_caller`]).
 //!
+//! `requirepass` is both a setting ([`password`]) and a rule of the [`default_user`].
+//!
 //! The syntax and meaning of rules are in [`commands::acl`].
 
 pub(crate) mod admit;
+pub(crate) mod default_user;
+pub(crate) mod password;
 pub(crate) mod script_caller;
 pub(crate) mod wire;
 pub(crate) mod worker;

@@ -188,7 +188,7 @@ impl Worker {
         self.env.memory.usage.data.clock.tick(self.env.now, self.env.wall);
         self.env.node.turn_begun(self.env.index, self.env.now);
         self.queues.overdue.append(&mut self.queues.unfinished);
-        if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {
+        if self.env.limits_version != self.env.shared.settings.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
             self.peers.send_settings(&self.env, &mut self.queues);
         }

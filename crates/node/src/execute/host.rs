@@ -111,10 +111,10 @@ impl NodeHost<'_> {
 
     /// Holds the reply until the other nodes have these settings. In a MULTI it cannot wait.
     fn await_other_nodes(&mut self, changes: cluster::ClusterSettings) {
-        if self.shared.can_propose(&changes) {
+        if self.shared.settings.can_propose(&changes) {
             let ended = self.answer_later();
             self.is_late = ended.is_some();
-            self.shared.propose_settings(changes, ended.unwrap_or_else(|| Box::new(drop)));
+            self.shared.settings.propose(changes, ended.unwrap_or_else(|| Box::new(drop)));
         }
     }
 
@@ -251,15 +251,15 @@ impl Host for NodeHost<'_> {
     }
 
     fn config(&self) -> Vec<(String, String)> {
-        self.shared.config_get()
+        self.shared.settings.get()
     }
 
     fn config_set(&mut self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        self.shared.config_set(pairs).map(|changes| self.await_other_nodes(changes))
+        self.shared.settings.set(pairs).map(|changes| self.await_other_nodes(changes))
     }
 
     fn config_unset(&mut self, names: &[String]) -> Result<(), ConfigError> {
-        self.shared.config_unset(names).map(|changes| self.await_other_nodes(changes))
+        self.shared.settings.unset(names).map(|changes| self.await_other_nodes(changes))
     }
 
     fn config_rewrite(&mut self) -> Result<(), String> {

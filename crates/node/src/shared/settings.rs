@@ -4,32 +4,55 @@
 //! plane proposes whatever is newer here than in the map, so a change that is made without a quorum reaches
 //! the others once there is one. With a quorum, the client's reply waits until they have it.
 
-mod default_user;
-mod password;
-
-use self::default_user::PasswordChange;
 use crate::base::Limits;
 use crate::base::platform::Ended;
 use crate::base::proposal::ProposalOutcome;
-use crate::shared::{Mail, Shared};
+use crate::shared::Mail;
+use crate::shared::local_node::LocalNode;
+use crate::users::UserState;
+use crate::users::default_user::{self, PasswordChange};
+use crate::users::password::{self, PASSWORD};
 use cluster::map::{REPLICATION_FACTOR, Setting};
 use cluster::{ClusterMap, ClusterSettings, MapCommand};
 use commands::host::ConfigError;
-use std::sync::atomic::Ordering;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-const PASSWORD: &str = "requirepass";
 const EVENTS: &str = "notify-keyspace-events";
 const SCOPE: &str = "config-scope";
 
-impl Shared {
+/// The directives that may change while the server runs.
+pub(crate) struct Settings {
+    node: Arc<LocalNode>,
+    users: Arc<UserState>,
+    /// The settings of the map, and newer ones that were made here.
+    pub(super) known: Mutex<ClusterSettings>,
+    /// How often the limits have changed.
+    pub(crate) limits_version: AtomicU64,
+    /// Held while values are derived from the directives, so that older ones cannot overwrite newer ones.
+    deriving: Mutex<()>,
+}
+
+impl Settings {
+    pub(super) fn new(node: &Arc<LocalNode>, users: &Arc<UserState>) -> Settings {
+        Settings {
+            node: Arc::clone(node),
+            users: Arc::clone(users),
+            known: Mutex::default(),
+            limits_version: AtomicU64::new(0),
+            deriving: Mutex::default(),
+        }
+    }
+
     /// Every directive with the value that is in force.
-    pub(crate) fn config_get(&self) -> Vec<(String, String)> {
+    pub(crate) fn get(&self) -> Vec<(String, String)> {
         let mut all = self.node.platform.config();
         let map = self.node.map();
         for (name, value) in all.iter_mut().filter(|_| map.is_bootstrapped()) {
             match name.as_str() {
                 REPLICATION_FACTOR => *value = map.replication_factor.to_string(),
-                PASSWORD if self.unknown_password().is_some() => value.clear(),
+                PASSWORD if self.users.unknown_password(&self.known.lock()).is_some() => value.clear(),
                 "partitions" => *value = map.partitions.to_string(),
                 _ => {}
             }
@@ -38,7 +61,7 @@ impl Shared {
     }
 
     /// CONFIG SET on this node; returns what the others are to change.
-    pub(crate) fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<ClusterSettings, ConfigError> {
+    pub(crate) fn set(&self, pairs: &[(&str, &[u8])]) -> Result<ClusterSettings, ConfigError> {
         let names: Vec<&str> = pairs.iter().map(|(name, _)| *name).collect();
         let needs_agreement = names.contains(&PASSWORD)
             && self.users.default_is_agreed()
@@ -47,7 +70,7 @@ impl Shared {
             let reason = "the cluster stores the default user, and this node has no quorum to change it";
             return Err(ConfigError::Refused { name: PASSWORD.to_owned(), reason: reason.to_owned() });
         }
-        self.change_settings(&names, || {
+        self.change(&names, || {
             self.node.platform.config_set(pairs)?;
             if !needs_agreement && let Some((_, password)) = pairs.iter().find(|(name, _)| *name == PASSWORD)
             {
@@ -61,11 +84,11 @@ impl Shared {
     }
 
     /// CONFIG UNSET on this node; returns what the others are to change.
-    pub(crate) fn config_unset(&self, names: &[String]) -> Result<ClusterSettings, ConfigError> {
-        self.change_settings(&names.iter().map(String::as_str).collect::<Vec<_>>(), || {
+    pub(crate) fn unset(&self, names: &[String]) -> Result<ClusterSettings, ConfigError> {
+        self.change(&names.iter().map(String::as_str).collect::<Vec<_>>(), || {
             let names = self.node.platform.config_unset(names)?;
             if names.iter().any(|name| name == PASSWORD) {
-                self.adopt_password(None);
+                self.users.adopt_password(None);
             }
             Ok(names
                 .into_iter()
@@ -78,7 +101,7 @@ impl Shared {
     /// Whether a client should wait until the other nodes have these `changes`.
     pub(crate) fn can_propose(&self, changes: &ClusterSettings) -> bool {
         // Nothing repeats a change of the default user later, so the client must learn of a failure.
-        if default_user::new_password(self, changes).is_some() {
+        if default_user::new_password(&self.users, changes).is_some() {
             return true;
         }
         let can = self.node.map().is_bootstrapped() && !self.node.serving.is_cut_off();
@@ -89,9 +112,9 @@ impl Shared {
     }
 
     /// Proposes `changes`, and calls `ended` when the other nodes have them or cannot get them now.
-    pub(crate) fn propose_settings(&self, changes: ClusterSettings, ended: Ended) {
-        if let Some(password) = default_user::new_password(self, &changes) {
-            return PasswordChange::start(self, password, changes, ended);
+    pub(crate) fn propose(&self, changes: ClusterSettings, ended: Ended) {
+        if let Some(password) = default_user::new_password(&self.users, &changes) {
+            return PasswordChange::start(Arc::clone(&self.users), password, changes, ended);
         }
         let answer = Box::new(move |outcome| {
             if let ProposalOutcome::Failed(reason) = outcome {
@@ -106,33 +129,24 @@ impl Shared {
     }
 
     /// What was set at this node and is not in `map` yet.
-    pub fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
-        let known = self.settings.lock().clone();
+    pub(super) fn pending(&self, map: &ClusterMap) -> ClusterSettings {
+        let known = self.known.lock().clone();
         password::hashed(known, map.feature_level()).newer_than(map.settings())
     }
 
     /// Applies the settings of `map` that are new to this node.
-    pub fn follow_settings(&self, map: &ClusterMap) {
-        self.memory.compression.follow_map(map, self.node.me());
-        if let Some(key) = map.hash_key() {
-            self.hash_key.store(key, Ordering::Relaxed);
-        }
-        let mut known = self.settings.lock();
+    pub(super) fn follow_map(&self, map: &ClusterMap) {
+        let mut known = self.known.lock();
         self.adopt(&known.merge(map.settings()));
     }
 
-    /// What this node seeds the key hash with, beside the cluster's id.
-    pub fn hash_key(&self) -> u64 {
-        self.hash_key.load(Ordering::Relaxed)
-    }
-
     /// Runs `change`, which changes `names` here and returns the cluster-wide values, and records those.
-    fn change_settings(
+    fn change(
         &self,
         names: &[&str],
         change: impl FnOnce() -> Result<Vec<(String, Option<String>)>, ConfigError>,
     ) -> Result<ClusterSettings, ConfigError> {
-        let mut known = self.settings.lock();
+        let mut known = self.known.lock();
         let mut events_at = self.node.events.configured_at.lock();
         let latest = known.0.values().map(|setting| setting.set_at).fold(*events_at, u64::max);
         let set_at = self.node.clock.wall_us().max(latest.saturating_add(1));
@@ -148,7 +162,7 @@ impl Shared {
         if names.contains(&SCOPE) {
             self.adopt(&known);
         }
-        self.settings_changed();
+        self.changed();
         Ok(changes)
     }
 
@@ -165,7 +179,7 @@ impl Shared {
                 *events_at = setting.set_at;
             }
             if let Some(digest) = &setting.digest {
-                self.adopt_digest(digest);
+                self.users.adopt_digest(digest);
                 continue;
             }
             values.push((name.as_str(), setting.value.as_deref()));
@@ -176,9 +190,9 @@ impl Shared {
         self.node.platform.config_adopt(&values);
         drop(events_at);
         if let Some((_, password)) = values.iter().find(|(name, _)| *name == PASSWORD) {
-            self.adopt_password(*password);
+            self.users.adopt_password(*password);
         }
-        self.settings_changed();
+        self.changed();
     }
 
     /// Reads the directives that may change while the server runs, and derives from them which events are
@@ -192,7 +206,7 @@ impl Shared {
         limits
     }
 
-    fn settings_changed(&self) {
+    fn changed(&self) {
         self.limits_version.fetch_add(1, Ordering::Release);
         self.reload_limits();
         self.node.changed();

@@ -82,7 +82,7 @@ impl Shared {
             .set(Reason::StandbyBusy, site.is_syncing || site.is_promoting || site.switch.is_some());
         if self.node.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
             self.cuts.followed_up_to.store(0, Relaxed);
-            self.limits_version.fetch_add(1, Release);
+            self.settings.limits_version.fetch_add(1, Release);
         }
     }
 

@@ -6,7 +6,7 @@ use crate::shared::Waker;
 use crate::shared::{Reservation, Shared};
 use cluster::balance::MemoryReport;
 use cluster::map::{LogEnd, SaveCommand};
-use cluster::{ClusterMap, MapCommand};
+use cluster::{ClusterMap, ClusterSettings, MapCommand};
 use commands::acl::Refused;
 use commands::latency::RequestsInfo;
 use std::net::IpAddr;
@@ -155,5 +155,25 @@ impl Shared {
     /// Whether protected mode refuses this address: see [`Limits::protected`](crate::Limits::protected).
     pub fn refuses(&self, peer: IpAddr) -> bool {
         self.users.refuses(peer)
+    }
+
+    /// What was set at this node and is not in `map` yet.
+    pub fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
+        self.settings.pending(map)
+    }
+
+    /// The digest of the cluster's password, if this node lacks the text.
+    pub fn unknown_password(&self) -> Option<String> {
+        self.users.unknown_password(&self.settings.known.lock())
+    }
+
+    /// This node's password, if it has this digest.
+    pub fn password_with(&self, digest: &str) -> Option<String> {
+        self.users.password_with(digest)
+    }
+
+    /// Takes the text of the cluster's password from another node; ignores any other.
+    pub fn learn_password(&self, password: &str) {
+        self.users.learn_password(&self.settings.known.lock(), password);
     }
 }

@@ -100,7 +100,7 @@ impl Shared {
         // Only now, so that a request that is routed by this map finds the roles that it names.
         *self.node.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.node.me()));
         // Before workers see the new version: it may leave a partition short of replicas.
-        self.reload_limits();
+        self.settings.reload_limits();
         self.memory.eviction.choose_what_copies_carry();
         self.node.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {

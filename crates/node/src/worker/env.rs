@@ -107,8 +107,8 @@ impl Env {
 
     /// Reads the directives that may change while the server runs.
     pub(crate) fn refresh_limits(&mut self) {
-        self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
-        self.limits = self.shared.reload_limits();
+        self.limits_version = self.shared.settings.limits_version.load(Ordering::Acquire);
+        self.limits = self.shared.settings.reload_limits();
         self.memory.eviction.set_policy(self.limits.eviction);
         self.memory.set_limits(&self.limits);
         self.memory.compression.heed_new_rules();

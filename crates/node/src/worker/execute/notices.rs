@@ -81,5 +81,5 @@ fn take_wanted_events(env: &Env, letters: &[u8], set_at: Option<u64>) {
     if env.node.platform.config_set(&[(DIRECTIVE, letters)]).is_err() {
         tracing::warn!("another node wants keyspace events that this one does not know");
     }
-    env.shared.reload_limits();
+    env.shared.settings.reload_limits();
 }

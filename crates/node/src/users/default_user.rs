@@ -4,10 +4,10 @@
 //! proposed before and after that. Their proposal is idempotent and ends when all nodes have the newest map:
 //! so the user is planned from the current table, and the reply follows its change on every node.
 
-use super::{PASSWORD, password};
+use super::UserState;
+use super::password::{self, PASSWORD};
 use crate::base::platform::Ended;
 use crate::base::proposal::{ProposalOutcome, command_of};
-use crate::shared::Shared;
 use cluster::{ClusterSettings, MapCommand};
 use commands::acl::DEFAULT_USER;
 use commands::agree::{Change, Subject};
@@ -17,13 +17,13 @@ use std::sync::Arc;
 const CONFLICTS_MAX: usize = 16;
 
 /// The password in `changes`, if the cluster's table of users has to get it.
-pub(super) fn new_password(shared: &Shared, changes: &ClusterSettings) -> Option<String> {
-    changes.0.get(PASSWORD).filter(|_| shared.users.default_is_agreed())?.value.clone()
+pub(crate) fn new_password(users: &UserState, changes: &ClusterSettings) -> Option<String> {
+    changes.0.get(PASSWORD).filter(|_| users.default_is_agreed())?.value.clone()
 }
 
 /// A change in progress.
-pub(super) struct PasswordChange {
-    shared: Arc<Shared>,
+pub(crate) struct PasswordChange {
+    users: Arc<UserState>,
     password: String,
     settings: ClusterSettings,
     conflicts: usize,
@@ -31,10 +31,9 @@ pub(super) struct PasswordChange {
 }
 
 impl PasswordChange {
-    pub(super) fn start(shared: &Shared, password: String, settings: ClusterSettings, ended: Ended) {
-        let shared = shared.this.upgrade().expect("the caller borrows it from its Arc");
-        let settings = password::hashed(settings, shared.node.map().feature_level());
-        PasswordChange { shared, password, settings, conflicts: 0, ended }
+    pub(crate) fn start(users: Arc<UserState>, password: String, settings: ClusterSettings, ended: Ended) {
+        let settings = password::hashed(settings, users.node.map().feature_level());
+        PasswordChange { users, password, settings, conflicts: 0, ended }
             .propose_settings(Self::propose_user);
     }
 
@@ -45,13 +44,13 @@ impl PasswordChange {
 
     fn propose_user(self) {
         // Read first, so that a concurrent change makes the proposal stale.
-        let expected = self.shared.users.version();
+        let expected = self.users.version();
         // Of two concurrent passwords, the user must get the one that the directive keeps.
         let set_at = |settings: &ClusterSettings| settings.0.get(PASSWORD).map(|setting| setting.set_at);
-        if set_at(self.shared.node.map().settings()) > set_at(&self.settings) {
+        if set_at(self.users.node.map().settings()) > set_at(&self.settings) {
             return self.succeed();
         }
-        let mut users = (*self.shared.users()).clone();
+        let mut users = (*self.users.users()).clone();
         users.set_default_password(self.password.as_bytes());
         let entries = vec![(DEFAULT_USER.to_vec(), Some(users.default_user().rules()))];
         let command = command_of(&Change { subject: Subject::Users, replaces: false, entries }, expected);
@@ -59,7 +58,7 @@ impl PasswordChange {
     }
 
     fn propose(mut self, command: MapCommand, then: fn(PasswordChange)) {
-        let shared = Arc::clone(&self.shared);
+        let node = Arc::clone(&self.users.node);
         let answer = move |outcome| match outcome {
             ProposalOutcome::Agreed => then(self),
             ProposalOutcome::Stale if self.conflicts < CONFLICTS_MAX => {
@@ -69,7 +68,7 @@ impl PasswordChange {
             ProposalOutcome::Stale => self.fail("other clients keep changing the users"),
             ProposalOutcome::Failed(reason) => self.fail(&reason),
         };
-        shared.node.platform.propose(command, Box::new(answer));
+        node.platform.propose(command, Box::new(answer));
     }
 
     fn succeed(self) {
