@@ -129,7 +129,7 @@ pub(crate) fn check(
     check_entrance(view, source, command, args)?;
     acl::check(source, command, args, view.now)?;
     check_mode(view, source, command, args)?;
-    if is_new && view.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
+    if is_new && view.shared.node.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
     if is_loader || view.shared.node.shortcuts.concern_site() || view.shared.may_be_replaced() {
@@ -159,7 +159,7 @@ pub(crate) fn check(
         return reject(debug::NOT_ALLOWED);
     }
     // Last, so that a paused client still gets its errors at once.
-    if is_new && view.shared.is_paused() && pause::holds(view, source, command, args) {
+    if is_new && view.shared.node.is_paused() && pause::holds(view, source, command, args) {
         return Err(NotAdmitted::Wait);
     }
     Ok(())

@@ -4,13 +4,17 @@
 //! arrival to its reply, and other nodes report what they have spent on it ([`wire`]).
 //!
 //! What every request touches is kept by worker ([`base::stats`]), and summed only when it is read. [`Telemetry`] has
-//! the rest, under locks: it is written only for what is slow, large or sampled.
+//! the rest, under locks: it is written only for what is slow, large or sampled. Figures about keys are added up over the
+//! partitions on demand ([`totals`]), and over the cluster by asking the other nodes.
 
 pub(crate) mod base;
 mod big_keys;
 mod delays;
 mod hot_key_tracking;
 mod hot_keys;
+mod key_counts;
+mod store_figures;
+pub(crate) mod totals;
 pub(crate) mod wire;
 pub(crate) mod worker;
 
@@ -45,7 +49,7 @@ pub(crate) struct Log {
     pub(crate) entries: VecDeque<SlowlogEntry>,
 }
 
-/// What is recorded of slow commands, and of hot and big keys.
+/// What is recorded of slow commands and of hot and big keys, and what other nodes have said of their keys.
 pub(crate) struct Telemetry {
     pub(crate) node: Arc<LocalNode>,
     /// By [`CommandLog`].
@@ -59,6 +63,9 @@ pub(crate) struct Telemetry {
     reads_outside: CachePadded<AtomicU64>,
     tracking: Mutex<Option<Tracking>>,
     big_keys: Mutex<BigKeys>,
+    key_counts: Mutex<key_counts::KeyCounts>,
+    /// By database.
+    store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
 }
 
 impl Telemetry {
@@ -73,6 +80,8 @@ impl Telemetry {
             reads_outside: CachePadded::default(),
             tracking: Mutex::default(),
             big_keys: Mutex::default(),
+            key_counts: Mutex::default(),
+            store_figures: Mutex::default(),
         }
     }
 

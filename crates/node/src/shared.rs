@@ -5,7 +5,6 @@ pub(crate) mod clients;
 pub(crate) mod durability;
 mod info;
 mod inspect;
-mod key_counts;
 mod lease;
 pub(crate) mod libraries;
 pub(crate) mod listeners;
@@ -27,14 +26,12 @@ mod settings;
 pub(crate) mod shortcuts;
 pub(crate) mod snapshot;
 mod stopped;
-mod store_figures;
 pub(crate) mod store_rules;
 mod stores;
 mod subjects;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topology;
-pub(crate) mod totals;
 
 pub(crate) use self::clients::ClientRecord;
 pub(crate) use self::mail::{Answered, Mail};
@@ -58,7 +55,6 @@ use crate::followers::checkpoints::BackupState;
 use crate::memory::Memory;
 use crate::observation::Telemetry;
 use crate::observation::base::stats::AllStats;
-use crate::partition::Role;
 use crate::search::Indexes;
 use crate::shared::clients::ClientRegistry;
 use crate::shared::durability::Durability;
@@ -70,7 +66,7 @@ use cluster::ClusterMap;
 use commands::acl::Users;
 use commands::dialect::Dialect;
 use crossbeam_utils::CachePadded;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -108,7 +104,6 @@ pub struct Shared {
     pub(crate) read_leases: read_leases::ReadLeases,
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
-    key_counts: Mutex<key_counts::KeyCounts>,
     pub(crate) users: Arc<UserState>,
     pub(crate) libraries: LibraryState,
     pub(crate) store_progress: stores::StoreProgress,
@@ -128,7 +123,6 @@ pub struct Shared {
     pub(crate) tag_writes: Arc<store::TagWrites>,
     pub(crate) senders: senders::Senders,
     pub(crate) store_rules: store_rules::AppliedRules,
-    store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
     pub(crate) indexes: Indexes,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
@@ -173,12 +167,11 @@ impl Shared {
             archived: archive::Archived::default(),
             followers: Followers::new(&node, &memory.usage, &cuts),
             site_state: site::SiteState::new(workers),
-            clients: ClientRegistry::new(node.me(), node.clock.wall_us()),
+            clients: ClientRegistry::new(&node),
             dialect: Arc::new(node.platform.dialect()),
             read_leases: read_leases::ReadLeases::default(),
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
-            key_counts: Mutex::default(),
             libraries: LibraryState::new(workers),
             store_progress: stores::StoreProgress::new(workers),
             listeners: Listeners::new(workers),
@@ -187,7 +180,6 @@ impl Shared {
             part_sent_at: AtomicU64::new(0),
             senders: senders::Senders::new(workers),
             store_rules: store_rules::AppliedRules::default(),
-            store_figures: Mutex::default(),
             indexes: Indexes::new(&node, &memory.usage),
             expiry_behind_until: AtomicU64::new(0),
             started: node.clock.mono(),
@@ -379,18 +371,6 @@ impl Shared {
     /// The longest [`Shared::turn_time`] of all workers.
     pub fn longest_turn(&self, now: Mono) -> Duration {
         self.node.longest_turn(now)
-    }
-
-    pub(crate) fn fold_primaries<T>(
-        &self,
-        start: T,
-        mut add: impl FnMut(T, &mut crate::partition::State) -> T,
-    ) -> T {
-        let partition_locks = self.node.partition_locks();
-        partition_locks.iter().fold(start, |total, handle| {
-            let mut state = handle.state.lock();
-            if matches!(state.role, Role::Primary(_)) { add(total, &mut state) } else { total }
-        })
     }
 
     /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.

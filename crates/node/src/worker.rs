@@ -336,7 +336,7 @@ impl Worker {
             self.local().sweep_blocked();
             self.cron.begin_expiry(&self.env);
             self.clients.refresh_records(&self.env);
-            self.env.shared.end_pause(self.env.now);
+            self.env.shared.clients.end_pause(self.env.now);
         }
         if self.env.now >= self.timers.idle_at {
             self.timers.idle_at = self.env.now + IDLE_PERIOD;

@@ -26,7 +26,7 @@ pub(super) fn check(
     let may_write = match source.entrance {
         Entrance::Peer => true,
         Entrance::Connection(client) if client.session.is_loader => {
-            view.shared.is_loading() || is_current_link(view.shared, site, client.session)
+            view.shared.node.is_loading() || is_current_link(view.shared, site, client.session)
         }
         Entrance::Script { .. } => !view.shared.node.is_standby(),
         _ if site.is_promoting && (needs_data || command.name == "role") => return Err(NotAdmitted::Wait),

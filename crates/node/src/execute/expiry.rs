@@ -16,7 +16,11 @@ const REMOVED_MAX: usize = 128;
 impl Executor<'_> {
     /// Whether a command may find a key expired as of `wall`.
     pub(crate) fn may_expire(&self, wall: Wall) -> Result<(), Refusal> {
-        if self.shared.has_stepped_past_leases(wall) { Err(Refusal::NotNow) } else { Ok(()) }
+        if self.shared.read_leases.has_stepped_past(&self.shared.node, wall) {
+            Err(Refusal::NotNow)
+        } else {
+            Ok(())
+        }
     }
 
     /// Removes a key, or the fields of it, that have expired. No other transaction may have locked it.
@@ -57,7 +61,7 @@ impl Executor<'_> {
         remove: impl FnOnce(&mut State, &mut Removal<'_>),
     ) {
         // Nothing changes during CLIENT PAUSE, and the source of a standby may yet extend the TTL.
-        if self.shared.is_paused()
+        if self.shared.node.is_paused()
             || self.shared.node.shortcuts.concern_site()
             || planted("keep-a-key-that-was-seen-expired")
         {

@@ -3,11 +3,11 @@
 use crate::base::Published;
 use crate::base::platform::Ended;
 use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
+use crate::observation::totals::Totals;
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
 use crate::shared::clients::pause::PauseScope;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
-use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
 use crate::transaction::multi::is_publish;
 use crate::wire::query::{CommandQuery, SubscriptionChange};
@@ -276,7 +276,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn store_figures(&self, db: u8) -> commands::info::StoreFigures {
-        self.shared.cluster_store_figures(db, &self.figures())
+        self.shared.telemetry.cluster_store_figures(db, &self.figures())
     }
 
     fn site(&self) -> std::sync::Arc<commands::site::Site> {
@@ -348,11 +348,11 @@ impl Host for NodeHost<'_> {
     }
 
     fn pause_clients(&mut self, until: Mono, what: Pause) {
-        self.shared.pause(self.pause_scope(), until, what, self.now);
+        self.shared.clients.pause(self.pause_scope(), until, what, self.now);
     }
 
     fn unpause_clients(&mut self) {
-        self.shared.unpause(self.pause_scope(), self.now);
+        self.shared.clients.unpause(self.pause_scope(), self.now);
     }
 
     fn unblock_client(&mut self, id: u64, how: Unblock) -> bool {

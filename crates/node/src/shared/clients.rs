@@ -1,17 +1,17 @@
-//! The clients of all workers: their records, MONITOR and `CLIENT PAUSE`.
+//! The clients of all workers: their records, and `CLIENT PAUSE`.
 
 pub(crate) mod pause;
 
 use self::pause::Pauses;
 use crate::base::SlabId;
-use crate::shared::Shared;
-use crate::shared::shortcuts::Reason;
+use crate::shared::local_node::LocalNode;
 use commands::host::ClientInfo;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use stdx::Mono;
 use stdx::hash::mix64;
-use stdx::{Mono, NodeId};
 
 /// A process's first client id has at most this many bits, so that all stay exact in JavaScript's numbers.
 const FIRST_ID_BITS: u32 = 52;
@@ -27,8 +27,8 @@ pub(crate) struct ClientRecord {
 }
 
 /// The clients of all workers.
-#[derive(Default)]
 pub(crate) struct ClientRegistry {
+    node: Arc<LocalNode>,
     pub(crate) records: Mutex<BTreeMap<u64, ClientRecord>>,
     last_id: AtomicU64,
     /// Blocked connections, by worker.
@@ -50,9 +50,16 @@ impl ClientRegistry {
 
     /// Ids count up from a random number, which needs no agreement: clients connect before a node has a map.
     /// The ranges of two processes with a million connections each overlap with a chance of 4 in 10^10.
-    pub(super) fn new(node: NodeId, started_us: u64) -> ClientRegistry {
-        let first = mix64(mix64(node.0) ^ started_us) >> (u64::BITS - FIRST_ID_BITS);
-        ClientRegistry { last_id: AtomicU64::new(first), ..ClientRegistry::default() }
+    pub(super) fn new(node: &Arc<LocalNode>) -> ClientRegistry {
+        let first = mix64(mix64(node.me().0) ^ node.clock.wall_us()) >> (u64::BITS - FIRST_ID_BITS);
+        ClientRegistry {
+            node: Arc::clone(node),
+            records: Mutex::default(),
+            last_id: AtomicU64::new(first),
+            blocked: Mutex::default(),
+            has_blocked: AtomicBool::default(),
+            pauses: Mutex::default(),
+        }
     }
 
     /// Clients whose commands wait: for data, for replicas, or for the end of a `CLIENT PAUSE`.
@@ -64,13 +71,5 @@ impl ClientRegistry {
 
     pub(crate) fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
-    }
-}
-
-impl Shared {
-    /// Whether any client has run MONITOR.
-    #[inline]
-    pub(crate) fn is_monitored(&self) -> bool {
-        self.node.shortcuts.has(Reason::Monitored)
     }
 }

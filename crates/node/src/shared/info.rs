@@ -1,13 +1,12 @@
 //! A node's statistics and its view of the cluster, as INFO and CLUSTER show them.
 
-use super::totals::Totals;
 use crate::base::Counter;
+use crate::observation::totals::Totals;
 use crate::shared::{Routing, Shared};
 use cluster::MemberState;
 use commands::host::{ClientInfo, ClusterNode, ClusterView, NodeHealth, SlotRange};
-use commands::info::{InfoData, KeyspaceInfo, SyncInfo, TrackingInfo};
+use commands::info::{InfoData, KeyspaceInfo, ReplicaInfo, ReplicationInfo, SyncInfo};
 use commands::session::ChannelKind;
-use std::sync::atomic::Ordering;
 use stdx::{Mono, NodeId};
 
 impl Shared {
@@ -53,7 +52,7 @@ impl Shared {
         info.hot_keys = self.telemetry.hot_keys_info();
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
-        info.replication.replicas_per_write = self.fewest_replicas() as usize;
+        info.replication.replicas_per_write = self.node.fewest_replicas() as usize;
         for (&db, &(keys, expires)) in &figures.keys {
             if keys > 0 {
                 let mean = figures.expiry_time_sums.get(&db).and_then(|sum| sum.checked_div(expires.into()));
@@ -61,11 +60,40 @@ impl Shared {
                 info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms, cluster_keys: None });
             }
         }
-        self.add_cluster_keys(&mut info.keyspace, &figures, &routing);
-        info.stores = self.store_infos(&figures);
+        self.telemetry.add_cluster_keys(&mut info.keyspace, &figures, &routing);
+        info.stores = self.telemetry.store_infos(&figures);
         info.persistence.record_counters = figures.record_counters;
         self.node.platform.complete_info(&mut info);
         info
+    }
+
+    /// The replicas of this node's partitions, for INFO.
+    pub(crate) fn replication(&self, figures: &Totals) -> ReplicationInfo {
+        let routing = self.node.routing();
+        let offset = figures.offset;
+        let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
+            let member = routing.map.member(*node)?;
+            Some(ReplicaInfo {
+                host: member.resp.ip().to_string(),
+                port: member.resp.port(),
+                online: *detached == 0,
+                offset: offset.saturating_sub(*lag),
+                lag_seconds: 0,
+            })
+        };
+        let replicas = figures.lags.iter().filter_map(replica).collect();
+        let good =
+            |it: &cluster::Assignment| it.replicas().count().saturating_sub(usize::from(it.slow.is_some()));
+        let fewest = || routing.map.assignments.iter().map(good).min().unwrap_or(0);
+        let good_replicas = (self.node.limits().replicas_min > 0).then(fewest);
+        ReplicationInfo {
+            offset,
+            site: self.site_info(),
+            replicas,
+            good_replicas,
+            syncs: self.syncs(),
+            ..ReplicationInfo::default()
+        }
     }
 
     fn fill_clients(&self, info: &mut InfoData) {
@@ -114,21 +142,10 @@ impl Shared {
         stats.writes_processed = total(Counter::Writes);
         stats.output_buffer_limit_disconnections = total(Counter::OutputLimitCloses);
         stats.cache_leases = self.cache_leases.figures();
-        stats.tracking = self.tracking_info();
+        stats.tracking = self.listeners.info();
         stats.pubsub_channels = self.registry.len(ChannelKind::Channel);
         stats.pubsub_patterns = self.registry.len(ChannelKind::Pattern);
         stats.pubsub_shard_channels = self.registry.len(ChannelKind::Shard);
-    }
-
-    /// Statistics of client-side caching, summed over the workers.
-    pub(crate) fn tracking_info(&self) -> TrackingInfo {
-        self.listeners.figures.iter().fold(TrackingInfo::default(), |mut total, worker| {
-            total.clients += worker.clients.load(Ordering::Relaxed);
-            total.keys += worker.keys.load(Ordering::Relaxed);
-            total.items += worker.items.load(Ordering::Relaxed);
-            total.prefixes += worker.prefixes.load(Ordering::Relaxed);
-            total
-        })
     }
 
     /// Statistics of the syncs that this node has sent.

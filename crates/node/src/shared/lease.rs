@@ -33,12 +33,6 @@ impl Serving {
 }
 
 impl Shared {
-    /// See [`Shared::set_loading`].
-    #[inline]
-    pub(crate) fn is_loading(&self) -> bool {
-        self.node.shortcuts.has(Reason::Loading)
-    }
-
     /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
     pub fn fence(&self) {
         self.node.serving.is_fenced.store(true, Ordering::SeqCst);

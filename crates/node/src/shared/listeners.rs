@@ -4,7 +4,8 @@ use crate::base::SlabId;
 use crate::base::invalidation::TrackingStats;
 use crate::partition::locks::PartitionHandle;
 use crate::partition::pending_invalidations::PendingInvalidations;
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
+use commands::info::TrackingInfo;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,12 +42,21 @@ impl Listeners {
     pub(crate) fn invalidations(&self) -> Option<Box<PendingInvalidations>> {
         self.has_any.load(Ordering::SeqCst).then(Box::default)
     }
-}
 
-impl Shared {
+    /// Statistics of client-side caching, summed over the workers.
+    pub(crate) fn info(&self) -> TrackingInfo {
+        self.figures.iter().fold(TrackingInfo::default(), |mut total, worker| {
+            total.clients += worker.clients.load(Ordering::Relaxed);
+            total.keys += worker.keys.load(Ordering::Relaxed);
+            total.items += worker.items.load(Ordering::Relaxed);
+            total.prefixes += worker.prefixes.load(Ordering::Relaxed);
+            total
+        })
+    }
+
     /// Starts or stops sending every change to `listener`; in effect once this returns.
-    pub(crate) fn listen(&self, listener: Listener, on: bool) {
-        let mut all = self.listeners.all.write();
+    pub(crate) fn listen(&self, node: &LocalNode, listener: Listener, on: bool) {
+        let mut all = self.all.write();
         let had_any = !all.is_empty();
         all.retain(|other| *other != listener);
         if on {
@@ -56,8 +66,8 @@ impl Shared {
             return;
         }
         // Set the flag first: partitions that are created meanwhile read it.
-        self.listeners.has_any.store(on, Ordering::SeqCst);
+        self.has_any.store(on, Ordering::SeqCst);
         let set = |handle: PartitionHandle<'_>| handle.state.lock().invalidations = on.then(Box::default);
-        self.node.partition_locks().iter().for_each(set);
+        node.partition_locks().iter().for_each(set);
     }
 }

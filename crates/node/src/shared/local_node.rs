@@ -1,5 +1,7 @@
 //! What every subject needs of its own node: the clock, the partitions, the map, the lease, and mail to the workers.
 
+pub(crate) mod sums;
+
 use crate::base::lease::Lease;
 use crate::base::platform::Platform;
 use crate::base::{Counter, Delivery, Limits, ReleasedBy, ReplyTo};
@@ -192,6 +194,24 @@ impl LocalNode {
     #[inline]
     pub(crate) fn is_standby(&self) -> bool {
         self.shortcuts.has(Reason::Standby)
+    }
+
+    /// Whether any client has run MONITOR.
+    #[inline]
+    pub(crate) fn is_monitored(&self) -> bool {
+        self.shortcuts.has(Reason::Monitored)
+    }
+
+    /// Whether a `CLIENT PAUSE` is in force, or may be.
+    #[inline]
+    pub(crate) fn is_paused(&self) -> bool {
+        self.shortcuts.has(Reason::Paused)
+    }
+
+    /// Whether most commands are refused with LOADING.
+    #[inline]
+    pub(crate) fn is_loading(&self) -> bool {
+        self.shortcuts.has(Reason::Loading)
     }
 
     /// The map applied last.

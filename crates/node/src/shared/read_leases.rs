@@ -3,7 +3,7 @@
 use crate::base::Counter;
 use crate::partition::State;
 use crate::partition::readers::{HONOURED, Readers};
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
 use cluster::{Assignment, ClusterMap};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -81,23 +81,21 @@ impl ReadLeases {
         let known = self.waiting_nodes.lock().get(&node).copied();
         map.member(node).is_some_and(|member| Some(member.incarnation) == known)
     }
-}
 
-impl Shared {
     /// Whether the wall clock has stepped past what running leases promise. Until they have run out, replicas
     /// may answer with keys that have expired by `wall`, so no command may report those as missing.
-    pub(crate) fn has_stepped_past_leases(&self, wall: Wall) -> bool {
-        let now = self.node.clock.mono();
-        self.read_leases.has_readers(now) && wall > self.read_leases.wall_max(now)
+    pub(crate) fn has_stepped_past(&self, node: &LocalNode, wall: Wall) -> bool {
+        let now = node.clock.mono();
+        self.has_readers(now) && wall > self.wall_max(now)
     }
 
     /// Call before granting a lease. Returns its horizon, or `None` if none may be granted.
-    pub(crate) fn expect_readers(&self, now: Mono) -> Option<Wall> {
-        let mut review = self.read_leases.review.lock();
+    pub(crate) fn expect_readers(&self, node: &LocalNode, now: Mono) -> Option<Wall> {
+        let mut review = self.review.lock();
         let periods = now.since(review.at).as_millis() / REVIEW_PERIOD.as_millis();
         if periods > 0 {
-            let totals = [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported]
-                .map(|it| self.node.stats.total(it));
+            let totals =
+                [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported].map(|it| node.stats.total(it));
             let waits = totals[0].saturating_sub(review.waits);
             let reads = totals[1].saturating_sub(review.reads);
             if u128::from(waits / WAITS_MAX) >= periods && waits > reads / READS_PER_WAIT_MIN {
@@ -106,47 +104,44 @@ impl Shared {
             (review.at, review.waits, review.reads) = (now, totals[0], totals[1]);
         }
         // After a step in either direction the leases run out, and the next begin from the new time.
-        let has_stepped = self.read_leases.has_readers(now)
-            && (self.node.clock.wall().0 + STEP_MAX_MS).abs_diff(self.read_leases.wall_max(now).0)
-                > STEP_MAX_MS;
+        let has_stepped = self.has_readers(now)
+            && (node.clock.wall().0 + STEP_MAX_MS).abs_diff(self.wall_max(now).0) > STEP_MAX_MS;
         if now < review.paused_until || has_stepped {
             return None;
         }
-        self.extend_readers(now);
-        Some(self.read_leases.wall_max(now + HONOURED))
+        self.extend_readers(node, now);
+        Some(self.wall_max(now + HONOURED))
     }
 
     /// The caller holds the lock of `review`.
-    fn extend_readers(&self, now: Mono) {
-        debug_assert!(
-            self.read_leases.review.is_locked(),
-            "the lead and the end of the leases change together"
-        );
-        if !self.read_leases.has_readers(now) {
-            let lead_ms = (self.node.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
-            self.read_leases.lead_ms.store(lead_ms, Ordering::Release);
+    fn extend_readers(&self, node: &LocalNode, now: Mono) {
+        debug_assert!(self.review.is_locked(), "the lead and the end of the leases change together");
+        if !self.has_readers(now) {
+            let lead_ms = (node.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
+            self.lead_ms.store(lead_ms, Ordering::Release);
         }
-        self.read_leases.until.fetch_max((now + HONOURED).0, Ordering::AcqRel);
+        self.until.fetch_max((now + HONOURED).0, Ordering::AcqRel);
     }
 
     /// Makes a new primary honour the leases that earlier ones may have granted.
     pub(super) fn inherit_readers(
         &self,
+        node: &LocalNode,
         state: &mut State,
         before: Option<&Assignment>,
         assignment: &Assignment,
     ) {
         let predecessor =
             before.filter(|it| it.epoch.0 + 1 == assignment.primary_epoch().0).and_then(|it| it.primary);
-        if assignment.primary == Some(self.node.me())
+        if assignment.primary == Some(node.me())
             && before.is_none_or(|it| it.primary_epoch() != assignment.primary_epoch())
-            && assignment.replicas().any(|node| Some(node) != predecessor)
-            && self.node.config.wait_for_in_sync
+            && assignment.replicas().any(|it| Some(it) != predecessor)
+            && node.config.wait_for_in_sync
             && !planted("forget-inherited-read-leases")
         {
-            let _review = self.read_leases.review.lock();
-            let now = self.node.clock.mono();
-            self.extend_readers(now);
+            let _review = self.review.lock();
+            let now = node.clock.mono();
+            self.extend_readers(node, now);
             state.readers = Readers::inherited(now);
         }
     }

@@ -51,7 +51,7 @@ impl Shared {
         }
         for store in stores.iter().filter(|store| store.db != 0) {
             if before.as_ref().and_then(|it| it.of_db(store.db)).is_none_or(|it| it.id != store.id) {
-                self.reset_store_figures(store.db);
+                self.telemetry.reset_store_figures(store.db);
             }
         }
         self.indexes.follow(stores);

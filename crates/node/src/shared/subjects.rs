@@ -9,9 +9,11 @@ use cluster::map::{LogEnd, SaveCommand};
 use cluster::{ClusterMap, ClusterSettings, MapCommand};
 use commands::acl::Refused;
 use commands::latency::RequestsInfo;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
-use stdx::PartitionId;
+use stdx::{NodeId, PartitionId};
+use store::FilterTotals;
 use store::eviction::Policy;
 
 impl Shared {
@@ -175,5 +177,40 @@ impl Shared {
     /// Takes the text of the cluster's password from another node; ignores any other.
     pub fn learn_password(&self, password: &str) {
         self.users.learn_password(&self.settings.known.lock(), password);
+    }
+
+    /// Keys in one database over the partitions this node is primary of, and those of them with a TTL.
+    pub fn keys_as_primary(&self, db: u8) -> (u64, u64) {
+        self.node.keys_as_primary(db)
+    }
+
+    /// Keys on this node in all databases, whatever its role.
+    pub fn keys_held(&self) -> u64 {
+        self.node.keys_held()
+    }
+
+    /// The number of keys in each complete copy that this node has, with or without a role.
+    pub fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
+        self.telemetry.keys_by_copy()
+    }
+
+    /// Bytes of keys, values and tables on this node, whatever its role.
+    pub fn data_bytes(&self) -> u64 {
+        self.node.data_bytes()
+    }
+
+    /// Filter totals over the partitions this node is primary of.
+    pub fn filters_as_primary(&self) -> FilterTotals {
+        self.node.filters_as_primary()
+    }
+
+    /// Per peer: the most records it lags in any one partition, and partitions not streaming to it.
+    pub fn replication_lag(&self) -> BTreeMap<NodeId, (u64, usize)> {
+        self.node.replication_lag()
+    }
+
+    /// The size of the completion records in all partitions.
+    pub fn completion_bytes(&self) -> usize {
+        self.node.completion_bytes()
     }
 }

@@ -80,7 +80,7 @@ impl Shared {
         }
         self.cuts.rewind(self, &before, &map);
         self.cuts.follow_map(&map);
-        self.note_return(&before, &map);
+        self.clients.note_return(&before, &map);
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> =
             (0..self.node.config.workers).map(|_| Vec::new()).collect();
         // A lease is needed as soon as there is another node that could take over.
@@ -165,7 +165,12 @@ impl Shared {
             let mut change =
                 state.assign(self.node.me(), assignment, keep, is_alone, now, self.node.clock.wall());
             change.unconfirmed.extend(given_up);
-            self.inherit_readers(&mut state, before.assignment(handle.id), assignment);
+            self.read_leases.inherit_readers(
+                &self.node,
+                &mut state,
+                before.assignment(handle.id),
+                assignment,
+            );
             let has_emptied = state.empty_databases(map.stores(), now, self.node.clock.wall());
             let void = has_emptied.then(|| state.store.take_garbage());
             self.node.count(self.node.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));

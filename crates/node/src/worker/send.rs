@@ -78,7 +78,7 @@ impl Sender<'_> {
 
     /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
     pub(super) fn send_monitor_state(&mut self, link_id: SlabId) {
-        let is_monitored = self.env.shared.is_monitored();
+        let is_monitored = self.env.node.is_monitored();
         if let Some(link) = self.peers.link_mut(link_id)
             && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
         {

@@ -110,8 +110,11 @@ impl Rules {
             Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
             // A script can neither wait nor ask other nodes.
             Run::Connection(op @ (ConnectionOp::Wait | ConnectionOp::WaitAof)) => {
-                match host.shared.parse_wait(op, args) {
-                    Ok((wanted, _)) => wanted.reply(host.shared.confirmed_for_certain(wanted), reply),
+                match host.shared.durability.parse_wait(op, args) {
+                    Ok((wanted, _)) => wanted.reply(
+                        host.shared.durability.confirmed_for_certain(&host.shared.node, wanted),
+                        reply,
+                    ),
                     Err(error) => reply.error(&error),
                 }
             }

@@ -5,8 +5,8 @@
 //! cross a later UNPAUSE or come from a node that has missed one, so each says how long ago its node saw the
 //! last PAUSE and UNPAUSE, and the later command wins. Ages need no common clock.
 
+use super::ClientRegistry;
 use crate::base::SlabId;
-use crate::shared::Shared;
 use crate::shared::shortcuts::Reason;
 use cluster::{ClusterMap, FeatureLevel};
 use commands::host::Pause;
@@ -131,13 +131,7 @@ fn micros(time: Mono) -> Micros {
     (time.0 / 1_000) as Micros
 }
 
-impl Shared {
-    /// Whether a `CLIENT PAUSE` is in force, or may be.
-    #[inline]
-    pub(crate) fn is_paused(&self) -> bool {
-        self.node.shortcuts.has(Reason::Paused)
-    }
-
+impl ClientRegistry {
     /// Begins a `CLIENT PAUSE`, or extends the time or mode of the current one.
     pub(crate) fn pause(&self, scope: PauseScope, until: Mono, what: Pause, now: Mono) {
         self.change_pauses(|pauses| pauses.begin(scope, until, what, now));
@@ -150,7 +144,7 @@ impl Shared {
 
     /// Ends the pauses that have expired.
     pub(crate) fn end_pause(&self, now: Mono) {
-        if self.is_paused() {
+        if self.node.is_paused() {
             self.change_pauses(|pauses| {
                 pauses.of_node.take_if(|paused| paused.until <= now);
                 pauses.of_cluster.take_if(|paused| paused.until <= now);
@@ -189,7 +183,7 @@ impl Shared {
 
     fn change_pauses(&self, change: impl FnOnce(&mut Pauses)) {
         let state = |pauses: &Pauses| (pauses.of_node, pauses.of_cluster, pauses.returned);
-        let mut pauses = self.clients.pauses.lock();
+        let mut pauses = self.pauses.lock();
         let before = state(&pauses);
         change(&mut pauses);
         if state(&pauses) == before {

@@ -2,7 +2,7 @@
 
 use super::Durability;
 use crate::base::wait::{Confirmed, Wanted};
-use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
 use commands::blocking::milliseconds;
 use commands::{Args, ConnectionOp, transaction as texts};
 use std::sync::atomic::Ordering;
@@ -30,9 +30,7 @@ impl Durability {
     fn is_durable(&self, position: u64) -> bool {
         position <= self.durable_up_to.load(Ordering::Acquire)
     }
-}
 
-impl Shared {
     /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
     pub(crate) fn parse_wait(&self, op: ConnectionOp, args: Args<'_>) -> Result<(Wanted, u64), String> {
         if op == ConnectionOp::Wait {
@@ -40,38 +38,32 @@ impl Shared {
             let timeout = milliseconds(args.at(2)).map_err(|error| error.to_string())?;
             return Ok((Wanted::Replicas(replicas), timeout));
         }
-        let position = self.durability.log_position();
+        let position = self.log_position();
         let (own, replicas, timeout) = texts::parse_waitaof(args, position.is_some())?;
         Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
     }
 
     /// Whether the replies to writes on other nodes prove less than the command reports.
-    pub(crate) fn depends_on_other_nodes(&self, wanted: Wanted) -> bool {
-        let is_logged_later = matches!(wanted, Wanted::Logs { .. }) && self.durability.syncs_later();
-        (is_logged_later || !self.node.config.wait_for_in_sync) && self.has_partners()
+    pub(crate) fn depends_on_other_nodes(&self, node: &LocalNode, wanted: Wanted) -> bool {
+        let is_logged_later = matches!(wanted, Wanted::Logs { .. }) && self.syncs_later();
+        (is_logged_later || !node.config.wait_for_in_sync) && has_partners(node)
     }
 
     /// The answer to [`crate::wire::query::Query::Confirmed`].
-    pub(crate) fn confirmed_so_far(&self) -> Confirmed {
+    pub(crate) fn confirmed_so_far(&self, node: &LocalNode) -> Confirmed {
         // A log that is synced before each reply has all writes that a client knows of.
-        let is_on_disk = self
-            .durability
-            .log_position()
-            .is_some_and(|end| !self.durability.syncs_later() || self.durability.is_durable(end));
-        Confirmed { is_on_disk, replicas: self.replicas_in_sync(|| self.replication_lag()) }
+        let is_on_disk = self.log_position().is_some_and(|end| !self.syncs_later() || self.is_durable(end));
+        Confirmed { is_on_disk, replicas: node.replicas_in_sync(|| node.replication_lag()) }
     }
 
     /// What is certain for writes on any node, for a caller that can ask none. It locks no partition.
-    pub(crate) fn confirmed_for_certain(&self, wanted: Wanted) -> Confirmed {
-        let replicas = || if self.node.config.wait_for_in_sync { self.fewest_replicas() } else { 0 };
-        let here = self.durability.confirmed_here(wanted, replicas);
-        Confirmed {
-            is_on_disk: here.is_on_disk && !(self.durability.syncs_later() && self.has_partners()),
-            ..here
-        }
+    pub(crate) fn confirmed_for_certain(&self, node: &LocalNode, wanted: Wanted) -> Confirmed {
+        let replicas = || if node.config.wait_for_in_sync { node.fewest_replicas() } else { 0 };
+        let here = self.confirmed_here(wanted, replicas);
+        Confirmed { is_on_disk: here.is_on_disk && !(self.syncs_later() && has_partners(node)), ..here }
     }
+}
 
-    fn has_partners(&self) -> bool {
-        self.node.map().partners_of(self.node.me()).next().is_some()
-    }
+fn has_partners(node: &LocalNode) -> bool {
+    node.map().partners_of(node.me()).next().is_some()
 }

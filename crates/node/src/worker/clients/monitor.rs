@@ -47,7 +47,7 @@ pub(crate) fn begin_monitoring(env: &Env, conn_id: SlabId, connection: &mut Conn
 
 /// Ends MONITOR mode for a connection.
 pub(crate) fn end_monitoring(env: &Env, key: SlabId) {
-    if !env.shared.is_monitored() {
+    if !env.node.is_monitored() {
         return;
     }
     let who = subscriber(env, key);

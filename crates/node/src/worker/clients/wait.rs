@@ -65,7 +65,7 @@ impl Wait {
         match self.progress {
             Progress::Local => confirmed_here(env, self.wanted, known),
             Progress::Asking(_) | Progress::Failed => Confirmed::default(),
-            Progress::Confirmed => Confirmed { is_on_disk: true, replicas: env.shared.fewest_replicas() },
+            Progress::Confirmed => Confirmed { is_on_disk: true, replicas: env.node.fewest_replicas() },
         }
     }
 
@@ -160,7 +160,7 @@ impl Clients {
         args: Args<'_>,
     ) -> Option<bool> {
         let mode = connection.session.reply_mode;
-        let (wanted, timeout) = match env.shared.parse_wait(op, args) {
+        let (wanted, timeout) = match env.shared.durability.parse_wait(op, args) {
             Ok(parsed) => parsed,
             Err(error) => return answer(env, connection, Err(&error), mode),
         };
@@ -208,7 +208,7 @@ pub(crate) fn answer_wait(
     answers: Option<Answers>,
     reply: &mut Reply<'_>,
 ) -> Option<CommandQuery> {
-    let wanted = match env.shared.parse_wait(op, args) {
+    let wanted = match env.shared.durability.parse_wait(op, args) {
         Ok((wanted, _)) => wanted,
         Err(error) => {
             reply.error(&error);
@@ -223,20 +223,21 @@ pub(crate) fn answer_wait(
             let others = replies.iter().map(|(_, value)| Confirmed::decode(value).unwrap_or_default());
             others.fold(confirmed_here(env, wanted, &OnceCell::new()), Confirmed::and)
         }
-        _ => env.shared.confirmed_for_certain(wanted),
+        _ => env.shared.durability.confirmed_for_certain(&env.node, wanted),
     };
     wanted.reply(confirmed, reply);
     None
 }
 
 fn asks_for_counts(env: &Env, wanted: Wanted) -> bool {
-    env.routing.map.feature_level() >= FeatureLevel::V0_2 && env.shared.depends_on_other_nodes(wanted)
+    env.routing.map.feature_level() >= FeatureLevel::V0_2
+        && env.shared.durability.depends_on_other_nodes(&env.node, wanted)
 }
 
 /// What the nodes must confirm first, if anything.
 fn first_to_confirm(env: &Env, wanted: Wanted) -> Option<Stage> {
     match wanted {
-        _ if !env.shared.depends_on_other_nodes(wanted) => None,
+        _ if !env.shared.durability.depends_on_other_nodes(&env.node, wanted) => None,
         // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
         Wanted::Logs { position: u64::MAX, .. } => None,
         Wanted::Logs { replicas: 0, .. } if !env.shared.durability.syncs_later() => None,
@@ -247,6 +248,6 @@ fn first_to_confirm(env: &Env, wanted: Wanted) -> Option<Stage> {
 
 /// Counting the replicas that do not lag takes a scan, unless it is `known`.
 fn confirmed_here(env: &Env, wanted: Wanted, known: &OnceCell<i64>) -> Confirmed {
-    let count = || env.shared.replicas_in_sync(|| env.shared.replication_lag());
+    let count = || env.node.replicas_in_sync(|| env.shared.replication_lag());
     env.shared.durability.confirmed_here(wanted, || *known.get_or_init(count))
 }

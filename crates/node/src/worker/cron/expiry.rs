@@ -103,7 +103,7 @@ impl Cron {
         while budget > 0 {
             if self.expiry.clean >= mine
                 || !env.node.may_serve(env.now)
-                || env.shared.is_paused()
+                || env.node.is_paused()
                 || env.node.shortcuts.concern_site()
             {
                 return self.expiry.end();

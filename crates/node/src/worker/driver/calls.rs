@@ -43,7 +43,7 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     let reduced = call.user.as_ref().and_then(|user| without_token(user, call.db, command, args));
     let args = reduced.as_deref().map_or(args, Args::new);
     let shown = Shown { time: worker.env.wall, db: call.db, command, args };
-    let mut monitor_line = worker.env.shared.is_monitored().then(|| shown.line(&addr)).flatten();
+    let mut monitor_line = worker.env.node.is_monitored().then(|| shown.line(&addr)).flatten();
     if let Some(line) = monitor_line.take_if(|_| !observe::may_be_refused(command)) {
         worker.env.shared.telemetry.show_to_all(line);
     }

@@ -195,7 +195,7 @@ impl Worker {
     pub fn link_closed(&mut self, link_id: SlabId) {
         self.env.now = self.env.node.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
-        self.env.shared.listen(listener(&self.env, Some(link_id)), false);
+        self.env.shared.listeners.listen(&self.env.node, listener(&self.env, Some(link_id)), false);
         self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
         self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
@@ -288,7 +288,7 @@ fn handle_frame<'a>(
             worker.peers.take_timing(&worker.env, &mut worker.queues.observer, link_id, message);
         }
         Frame::Changes(changes::Message::Listen(on)) => {
-            worker.env.shared.listen(listener(&worker.env, Some(link_id)), on);
+            worker.env.shared.listeners.listen(&worker.env.node, listener(&worker.env, Some(link_id)), on);
         }
         Frame::Changes(changes::Message::Happened(body)) => {
             if !worker.notifier().hear_frame(body) {

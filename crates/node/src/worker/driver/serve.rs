@@ -305,7 +305,7 @@ fn run_admitted(
     is_last: bool,
 ) -> Next {
     let mode = connection.session.reply_mode;
-    let is_shown = worker.env.shared.is_monitored() && show_ahead(worker, conn_id, connection, command, args);
+    let is_shown = worker.env.node.is_monitored() && show_ahead(worker, conn_id, connection, command, args);
     // The SELECTs of a MULTI may take effect later.
     let exec_db = connection
         .transaction
@@ -329,7 +329,7 @@ fn run_admitted(
     }
     let Some(has_failed) = ran else { return Next::Wait };
     await_reads(&worker.blocking, conn_id, connection, command, args, reads);
-    if !is_shown && worker.env.shared.is_monitored() {
+    if !is_shown && worker.env.node.is_monitored() {
         let shown =
             Shown { time: worker.env.wall, db: exec_db.unwrap_or(connection.session.db), command, args };
         let monitor = &mut worker.queues.observer.monitor;

@@ -165,7 +165,7 @@ impl Notifier<'_> {
     pub(crate) fn limit_tracked_keys(&mut self) {
         let max = self.env.limits.tracked_keys_max;
         while max > 0
-            && self.env.shared.tracking_info().keys > max
+            && self.env.shared.listeners.info().keys > max
             && let Some((key, readers)) = self.notify.trackers.table.forget_any()
         {
             let invalidated: Invalidation = Some(Arc::new([key.into_vec()]));
@@ -283,7 +283,7 @@ pub(crate) fn listener(env: &Env, link: Option<SlabId>) -> Listener {
 
 /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
 fn hear_of_changes(peers: &mut PeerLinks, env: &Env, queues: &mut Queues, on: bool) {
-    env.shared.listen(listener(env, None), on);
+    env.shared.listeners.listen(&env.node, listener(env, None), on);
     for link in peers.outbound().values().copied().collect::<Vec<_>>() {
         ask_for_changes(peers, queues, link, on);
     }

@@ -15,7 +15,7 @@ impl PeerLinks {
     pub(crate) fn is_monitored(&self, env: &Env, reply_to: ReplyTo) -> bool {
         match link_to_client(reply_to) {
             Some(link) => self.link(link).is_some_and(|link| link.is_monitored),
-            None => env.shared.is_monitored(),
+            None => env.node.is_monitored(),
         }
     }
 

@@ -114,7 +114,7 @@ fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
         return None;
     }
     let waits = |node| env.shared.read_leases.waits_for_in_sync(map, node);
-    state.grant_read_lease(node, ask, now, env.shared.expect_readers(now)?, waits)
+    state.grant_read_lease(node, ask, now, env.shared.read_leases.expect_readers(&env.node, now)?, waits)
 }
 
 /// Counts the reads that a replica has answered as accesses to the keys here.

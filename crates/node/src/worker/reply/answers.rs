@@ -31,8 +31,8 @@ pub(super) fn take_answers(
     let values = answers.replies.iter().map(|(_, value)| value);
     // What runs next reads these from the node, not from the answers.
     match query {
-        Query::KeyCounts => worker.env.shared.take_key_counts(values),
-        Query::StoreFigures { db } => worker.env.shared.take_store_figures(*db, &answers.replies),
+        Query::KeyCounts => worker.env.shared.telemetry.take_key_counts(values),
+        Query::StoreFigures { db } => worker.env.shared.telemetry.take_store_figures(*db, &answers.replies),
         Query::Scripts { .. } => values.for_each(|value| cache_scripts(&worker.env, value)),
         _ => {}
     }

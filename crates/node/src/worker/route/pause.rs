@@ -32,7 +32,7 @@ pub(crate) fn ask_for_pause(worker: &mut Worker) {
     if env.index != 0 || rounds.is_open {
         return;
     }
-    let unknown_since = env.shared.is_paused().then(|| env.shared.clients.pauses.lock().unknown_since());
+    let unknown_since = env.node.is_paused().then(|| env.shared.clients.pauses.lock().unknown_since());
     let is_unknown = match unknown_since.flatten() {
         // The map that names the nodes to ask is about to come.
         Some(returned) if env.routing.version().0 < returned.map_version => return,
@@ -67,7 +67,7 @@ pub(crate) fn end_pause_round(worker: &mut Worker, requested_at: Mono, answers: 
         unknown_since.is_some_and(|it| worker.env.now >= it.at + shared.node.config.forward_timeout);
     let is_answered = !answers.replies.is_empty() || answers.silent.is_empty();
     let reports = answers.replies.iter().map(|(_, report)| report);
-    shared.take_pause_reports(
+    shared.clients.take_pause_reports(
         reports,
         requested_at,
         is_answered || is_overdue || shared.node.serving.is_cut_off(),

@@ -32,8 +32,8 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
             renew_watches(&worker.env, renewals);
             reply.ok();
         }
-        Query::KeyCounts => shared.count_keys().encode(&mut reply),
-        Query::Confirmed => shared.confirmed_so_far().encode(&mut reply),
+        Query::KeyCounts => shared.telemetry.count_keys().encode(&mut reply),
+        Query::Confirmed => shared.durability.confirmed_so_far(&shared.node).encode(&mut reply),
         Query::Pause => shared.clients.pauses.lock().report(worker.env.now).encode(&mut reply),
         Query::StoreUsage { report } => {
             match shared.memory.store_limits.exchange_usage(&shared.memory.compression, report) {
@@ -41,7 +41,7 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
                 None => reply.error(UNKNOWN),
             }
         }
-        Query::StoreFigures { db } => reply.bulk(&shared.count_store(*db)),
+        Query::StoreFigures { db } => reply.bulk(&shared.telemetry.count_store(*db)),
         Query::KeepScripts { texts } => {
             shared.scripts.keep_backup(texts);
             reply.integer(1);
@@ -112,7 +112,7 @@ fn note_on_link(worker: &mut Worker, query: &Query, reply_to: ReplyTo) {
 }
 
 fn await_replicas(worker: &mut Worker, reply_to: ReplyTo) {
-    let gates = worker.env.shared.fold_primaries(0, |gates, state| {
+    let gates = worker.env.node.fold_primaries(0, |gates, state| {
         gates + u32::from(state.wait_for(state.last().counter, reply_to, false))
     });
     match gates {

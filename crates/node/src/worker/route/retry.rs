@@ -57,7 +57,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             worker.deferred.commands.push_back(deferred);
             continue;
         }
-        if worker.env.shared.is_paused() && is_held_by_pause(&worker.env, &deferred) {
+        if worker.env.node.is_paused() && is_held_by_pause(&worker.env, &deferred) {
             // Its timeout starts when the pause ends, and nothing of its client may overtake it.
             deferred.deadline = worker.env.deadline();
             may_go.insert(client, false);

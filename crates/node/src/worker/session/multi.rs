@@ -146,7 +146,7 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
 
 /// Feeds the commands of a transaction to MONITOR clients.
 fn show_queue(worker: &mut Worker, conn_id: SlabId, connection: &Connection, transaction: &Transaction) {
-    if !worker.env.shared.is_monitored() {
+    if !worker.env.node.is_monitored() {
         return;
     }
     // Each is shown with the database that it leaves selected.

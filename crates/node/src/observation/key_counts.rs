@@ -3,9 +3,10 @@
 //! Keys are counted by partition, so that one that is being handed over counts once. If its primary does not
 //! answer, a replica's count is taken, or else the last one that was heard.
 
+use super::Telemetry;
 use super::totals::Totals;
 use crate::partition::Role;
-use crate::shared::{Routing, Shared};
+use crate::shared::Routing;
 use commands::info::KeyspaceInfo;
 use protocol::Value;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use stdx::PartitionId;
 /// The databases of each partition with their numbers of keys, as last heard.
 pub(super) type KeyCounts = BTreeMap<PartitionId, Vec<(u8, u64)>>;
 
-impl Shared {
+impl Telemetry {
     /// The answer to [`crate::wire::query::Query::KeyCounts`].
     pub(crate) fn count_keys(&self) -> Value {
         let mut copies = Vec::new();
@@ -31,7 +32,7 @@ impl Shared {
     }
 
     /// The number of keys in each complete copy that this node has, with or without a role.
-    pub fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
+    pub(crate) fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
         let mut copies = Vec::new();
         for handle in self.node.partition_locks().iter() {
             let state = handle.state.lock();
@@ -51,7 +52,7 @@ impl Shared {
     }
 
     /// Completes this node's own lines, unless the count of some partition is unknown.
-    pub(super) fn add_cluster_keys(
+    pub(crate) fn add_cluster_keys(
         &self,
         lines: &mut Vec<KeyspaceInfo>,
         figures: &Totals,

@@ -3,9 +3,9 @@
 //! As in [`super::key_counts`], keys are counted by partition: at its primary, or else at a replica, or else
 //! as last heard.
 
+use super::Telemetry;
 use super::totals::Totals;
 use crate::partition::Role;
-use crate::shared::Shared;
 use commands::info::{StoreFigures, StoreInfo};
 use protocol::Value;
 use std::collections::BTreeMap;
@@ -23,9 +23,9 @@ pub(super) struct Heard {
     counters: BTreeMap<NodeId, [u64; 4]>,
 }
 
-impl Shared {
+impl Telemetry {
     /// A new store counts from zero.
-    pub(super) fn reset_store_figures(&self, db: u8) {
+    pub(crate) fn reset_store_figures(&self, db: u8) {
         self.node.stats.reset_database(db);
         self.store_figures.lock().remove(&db);
     }
@@ -111,13 +111,13 @@ impl Shared {
     }
 
     /// Every store, with the figures of the partitions that this node is primary of.
-    pub(super) fn store_infos(&self, totals: &Totals) -> Vec<StoreInfo> {
+    pub(crate) fn store_infos(&self, totals: &Totals) -> Vec<StoreInfo> {
         let info = |store: &stdx::stores::Store| StoreInfo {
             name: store.name.clone(),
             db: store.db,
             maxmemory: store.rules.maxmemory,
             figures: self.own_store_figures(store.db, totals),
         };
-        self.stores().iter().map(info).collect()
+        self.node.map().stores().iter().map(info).collect()
     }
 }
