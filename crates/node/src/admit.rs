@@ -132,7 +132,7 @@ pub(crate) fn check(
     if is_new && view.shared.node.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
-    if is_loader || view.shared.node.shortcuts.concern_site() || view.shared.may_be_replaced() {
+    if is_loader || view.shared.node.shortcuts.concern_site() || view.shared.sites.may_be_replaced() {
         standby::check(view, source, command, args)?;
     }
     if view.shared.node.topology.is_too_new(command, args) {

@@ -8,10 +8,11 @@
 //! partition also keeps a [`backlog`] of later changes, which that worker pulls one [cut](crate::cuts) after another
 //! ([`worker::feed`]). [`Followers`] knows how far each has come, and trims the backlogs.
 //!
-//! The receiving end, a standby's link, is the crate `site`.
+//! The receiving end, a standby's link, is the crate `site`. What it needs of a node is in [`sites`].
 
 pub(crate) mod backlog;
 pub(crate) mod checkpoints;
+pub(crate) mod sites;
 pub(crate) mod wire;
 pub(crate) mod worker;
 

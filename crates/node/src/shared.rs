@@ -11,7 +11,6 @@ pub(crate) mod listeners;
 pub(crate) mod mail;
 pub(crate) mod proposer;
 pub(crate) mod senders;
-pub(crate) mod site;
 
 pub(crate) mod local_node;
 mod notifications;
@@ -52,6 +51,7 @@ use crate::base::subscriptions::Registry;
 use crate::cuts::Cuts;
 use crate::followers::Followers;
 use crate::followers::checkpoints::BackupState;
+use crate::followers::sites::Sites;
 use crate::memory::Memory;
 use crate::observation::Telemetry;
 use crate::observation::base::stats::AllStats;
@@ -132,8 +132,8 @@ pub struct Shared {
     pub(crate) backups: BackupState,
     pub(crate) cuts: Arc<Cuts>,
     archived: archive::Archived,
-    pub(crate) followers: Followers,
-    pub(crate) site_state: site::SiteState,
+    pub(crate) followers: Arc<Followers>,
+    pub(crate) sites: Sites,
 }
 
 /// Where a key lives, as this node's map says.
@@ -160,13 +160,14 @@ impl Shared {
         let node = Arc::new(LocalNode::new(config, clock, platform));
         let (memory, durability) = (Memory::new(&node), Arc::default());
         let cuts = Arc::new(Cuts::new(&node, &memory.usage, &durability));
+        let followers = Arc::new(Followers::new(&node, &memory.usage, &cuts));
         let users = Arc::new(UserState::new(&node, node.platform.first_users()));
         Arc::new(Shared {
             telemetry: Telemetry::new(&node),
             backups: BackupState::new(&node, &memory.usage),
             archived: archive::Archived::default(),
-            followers: Followers::new(&node, &memory.usage, &cuts),
-            site_state: site::SiteState::new(workers),
+            sites: Sites::new(&followers),
+            followers,
             clients: ClientRegistry::new(&node),
             dialect: Arc::new(node.platform.dialect()),
             read_leases: read_leases::ReadLeases::default(),

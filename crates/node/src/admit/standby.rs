@@ -2,7 +2,7 @@
 //! So do writes at a source that has just started, until it has asked its standbys.
 
 use super::{Entrance, LOADING, NodeView, NotAdmitted, Source, pause, reject, script_flags};
-use crate::shared::Shared;
+use crate::followers::sites::Sites;
 use commands::server::standby::READ_ONLY;
 use commands::session::Session;
 use commands::site::Site;
@@ -26,11 +26,11 @@ pub(super) fn check(
     let may_write = match source.entrance {
         Entrance::Peer => true,
         Entrance::Connection(client) if client.session.is_loader => {
-            view.shared.node.is_loading() || is_current_link(view.shared, site, client.session)
+            view.shared.node.is_loading() || is_current_link(&view.shared.sites, site, client.session)
         }
         Entrance::Script { .. } => !view.shared.node.is_standby(),
         _ if site.is_promoting && (needs_data || command.name == "role") => return Err(NotAdmitted::Wait),
-        _ if (site.switch.is_some() || view.shared.may_be_replaced())
+        _ if (site.switch.is_some() || view.shared.sites.may_be_replaced())
             && (changes_stores || pause::writes(view, source, command, args)) =>
         {
             return Err(NotAdmitted::Wait);
@@ -42,11 +42,11 @@ pub(super) fn check(
 }
 
 /// Whether a connection is the standby's link. A node that has hung must not go on with one that another has taken over.
-pub(crate) fn is_current_link(shared: &Shared, site: &Site, session: &Session) -> bool {
+pub(crate) fn is_current_link(sites: &Sites, site: &Site, session: &Session) -> bool {
     session.is_loader
         && session.loader_generation >= site.generation
         && site.source.is_some()
-        && shared.runs_site_tasks()
+        && sites.runs_site_tasks()
 }
 
 /// Whether a client's command that was admitted earlier would change keys that may no longer change.

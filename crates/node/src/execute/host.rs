@@ -284,7 +284,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn meet(&mut self, other: &Greeting) -> Result<Greeting, &'static str> {
-        self.shared.meet(other)
+        self.shared.sites.meet(other)
     }
 
     fn caller_name(&self) -> Option<Vec<u8>> {
@@ -292,7 +292,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn is_own_address(&self, host: &str, port: u16) -> bool {
-        self.shared.is_own_address(host, port)
+        self.shared.sites.is_own_address(host, port)
     }
 
     fn replication(&self) -> ReplicationInfo {

@@ -1,5 +1,6 @@
 //! The public methods that only call one of the subjects.
 
+use crate::base::proposal::ProposalAnswer;
 use crate::cuts::Recovery;
 use crate::followers::checkpoints::BackupStats;
 use crate::shared::Waker;
@@ -8,11 +9,14 @@ use cluster::balance::MemoryReport;
 use cluster::map::{LogEnd, SaveCommand};
 use cluster::{ClusterMap, ClusterSettings, MapCommand};
 use commands::acl::Refused;
+use commands::info::SiteInfo;
 use commands::latency::RequestsInfo;
+use commands::site::{Address, Greeting, Lineage, Site};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
-use stdx::{NodeId, PartitionId};
+use stdx::{NodeId, PartitionId, Wall};
 use store::FilterTotals;
 use store::eviction::Policy;
 
@@ -212,5 +216,80 @@ impl Shared {
     /// The size of the completion records in all partitions.
     pub fn completion_bytes(&self) -> usize {
         self.node.completion_bytes()
+    }
+
+    /// The agreed state of the site, as of the last map.
+    pub fn site(&self) -> Arc<Site> {
+        self.sites.site()
+    }
+
+    /// The lineage of the cluster's keys; `None` until all members know of lineages.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.sites.lineage()
+    }
+
+    /// Whether writes wait, because a standby may have been promoted while this node was down.
+    pub fn may_be_replaced(&self) -> bool {
+        self.sites.may_be_replaced()
+    }
+
+    /// Lets writes go on after a start: the standbys have answered, or have had their time.
+    pub fn note_standbys_asked(&self) {
+        self.sites.note_standbys_asked();
+    }
+
+    /// Whether this is the node that follows the source and takes the scheduled backups.
+    pub fn runs_site_tasks(&self) -> bool {
+        self.sites.runs_site_tasks()
+    }
+
+    /// Whether all members can be part of a standby.
+    pub fn knows_sites(&self) -> bool {
+        self.sites.knows_sites()
+    }
+
+    /// Where another site reaches the nodes with data, in an order that is the same on all nodes.
+    pub fn site_addresses(&self, uses_tls: bool) -> Vec<(NodeId, Address)> {
+        self.sites.site_addresses(uses_tls)
+    }
+
+    /// What this cluster tells another; `None` if this node's map may be out of date, or below feature level 9.
+    pub fn greeting(&self) -> Option<Greeting> {
+        self.sites.greeting()
+    }
+
+    /// Proposes a change, which all living nodes have applied when it is answered. False if it changes nothing.
+    pub fn change_site(&self, change: impl FnOnce(&mut Site), answer: ProposalAnswer) -> bool {
+        self.sites.change_site(change, answer)
+    }
+
+    /// The last cut that a write through this node may be in, once all have ended for the switch with this number.
+    pub fn cut_of_last_write(&self, switch: u64) -> Option<u64> {
+        self.sites.cut_of_last_write(switch)
+    }
+
+    /// Sets whether this node of a standby has lost keys, so that a full sync is due. Returns whether it had.
+    pub fn replace_gaps(&self, has_gaps: bool) -> bool {
+        self.sites.swap_needs_full_sync(has_gaps)
+    }
+
+    /// The standby has all that its source had at this time.
+    pub fn note_followed(&self, at: Wall) {
+        self.sites.note_followed(at);
+    }
+
+    /// For INFO, metrics and the dashboard.
+    pub fn site_info(&self) -> SiteInfo {
+        self.sites.info()
+    }
+
+    /// How many databases clients select by number.
+    pub fn databases(&self) -> u16 {
+        self.dialect.databases()
+    }
+
+    /// What this node may hold, and how much of that is in use. The limit is 0 if there is none.
+    pub fn memory_limit_and_use(&self) -> (u64, u64) {
+        (self.memory.usage.limit(), self.memory.usage.kept_bytes())
     }
 }

@@ -91,7 +91,9 @@ impl Shared {
         let is_upgrading = map.is_bootstrapped() && map.feature_level() < FeatureLevel::LATEST;
         self.node.topology.is_upgrading.store(is_upgrading, Ordering::Relaxed);
         self.node.count(self.node.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
-        self.follow_site(&map);
+        if self.sites.follow_map(&map) {
+            self.settings.limits_version.fetch_add(1, Ordering::Release);
+        }
         self.memory.store_limits.follow_map(&map, || {
             self.apply_store_rules(&map);
             self.take_roles(&before, &map, is_sole, &mut mail);
@@ -161,7 +163,7 @@ impl Shared {
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             state.abandon_restore();
             self.cuts.observe(state.store.cut());
-            self.note_gaps(&mut state, before.assignment(handle.id), assignment);
+            self.sites.note_lost_keys(&mut state, before.assignment(handle.id), assignment);
             let mut change =
                 state.assign(self.node.me(), assignment, keep, is_alone, now, self.node.clock.wall());
             change.unconfirmed.extend(given_up);
@@ -202,7 +204,9 @@ impl Shared {
             if *keeps
                 && map.role_of(self.node.me(), handle.id) == cluster::Role::None
                 && (!may_be_wanted(map, self.node.me(), handle.id)
-                    || self.is_full_standby() && map.is_alive(self.node.me()) && is_served(map, handle.id))
+                    || self.sites.is_full_standby()
+                        && map.is_alive(self.node.me())
+                        && is_served(map, handle.id))
             {
                 let mut state = handle.state.lock();
                 // A backup has yet to read it.

@@ -1,10 +1,10 @@
 //! Whether a node has memory for more replicas: under-replication beats an OOM kill of the last copies.
 
+use crate::followers::sites::STANDBY_RESERVE_SHARE;
 use crate::memory::worker::LimitEnforcer;
 use crate::partition::State;
 use crate::shared::Room;
 use crate::shared::routing::Routing;
-use crate::shared::site::STANDBY_RESERVE_SHARE;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use cluster::balance::SPARE_SHARE;

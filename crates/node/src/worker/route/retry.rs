@@ -189,7 +189,7 @@ fn retry_command(
         return Some(refuse(error, &meta, out));
     }
     // It was admitted before the node had a map.
-    if worker.env.shared.may_be_replaced() && super::site::writes(request) {
+    if worker.env.shared.sites.may_be_replaced() && super::site::writes(request) {
         return None;
     }
     if worker.env.routing.site.has_stopped_writes()

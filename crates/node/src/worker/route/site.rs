@@ -41,7 +41,7 @@ pub(crate) fn follow_site(worker: &Worker, before: &Routing) {
 pub(crate) fn advance_site(worker: &mut Worker) {
     let site = &worker.env.routing.site;
     if site.switch.is_some() && (!has_writes(worker) || planted("switch-with-writes-in-flight")) {
-        worker.env.shared.site_state.note_stopped(worker.env.index, site.switches);
+        worker.env.shared.sites.note_stopped(worker.env.index, site.switches);
     }
     for waiter in std::mem::take(&mut worker.site_waiters) {
         let routing = std::sync::Arc::clone(&worker.env.routing);
@@ -99,9 +99,10 @@ fn has_command(request: &Request, is_it: impl Fn(&Command) -> bool) -> bool {
 pub(super) fn late_refusal(worker: &Worker, request: &Request, reply_to: ReplyTo) -> Option<&'static str> {
     let site = &worker.env.routing.site;
     let is_link = match worker.fan_outs.root(reply_to).owner {
-        Owner::Connection(key) => {
-            worker.clients.get(key).is_some_and(|it| is_current_link(&worker.env.shared, site, &it.session))
-        }
+        Owner::Connection(key) => worker
+            .clients
+            .get(key)
+            .is_some_and(|it| is_current_link(&worker.env.shared.sites, site, &it.session)),
         _ => false,
     };
     if is_link {

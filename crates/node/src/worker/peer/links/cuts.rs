@@ -36,7 +36,7 @@ impl PeerLinks {
     }
 
     pub(crate) fn report_cuts(&mut self, env: &Env, queues: &mut Queues) {
-        let follows = env.node.is_standby() && env.shared.runs_site_tasks();
+        let follows = env.node.is_standby() && env.shared.sites.runs_site_tasks();
         let Some(report) = env.shared.cuts.close(follows, env.now) else { return };
         for node in env.routing.map.members.keys() {
             if let Some(key) = self.link_to(*node)

@@ -1,9 +1,10 @@
 //! The cluster as a standby and as a source of standbys, for the machines of the crate `site` and for reports.
 
-use super::Shared;
-use super::shortcuts::Reason;
+use super::Followers;
 use crate::base::proposal::{ProposalAnswer, ProposalOutcome, command_of};
 use crate::partition::State;
+use crate::shared::local_node::LocalNode;
+use crate::shared::shortcuts::Reason;
 use cluster::{Assignment, ClusterMap, FeatureLevel, Member};
 use commands::agree::{Change, Subject};
 use commands::info::SiteInfo;
@@ -16,42 +17,47 @@ use stdx::Wall;
 /// Within this share of its limit, a node of a standby takes no more replicas, and frees those that it has given up.
 pub(crate) const STANDBY_RESERVE_SHARE: u64 = 16;
 
-/// What this node knows of the site beside the agreed state.
-pub(crate) struct SiteState {
-    /// See [`Shared::replace_gaps`].
-    has_gaps: AtomicBool,
+fn data_nodes(map: &ClusterMap) -> impl Iterator<Item = &Member> {
+    map.members.values().filter(|it| !it.is_witness())
+}
+
+/// What this node knows of its site beside the agreed state.
+pub(crate) struct Sites {
+    node: Arc<LocalNode>,
+    followers: Arc<Followers>,
+    /// This node of a standby has lost keys, so that a full sync is due.
+    needs_full_sync: AtomicBool,
     /// For each worker, the number of the last planned switch for which its writes have ended.
     stopped_for: Box<[AtomicU64]>,
 }
 
-impl SiteState {
-    pub(super) fn new(workers: usize) -> SiteState {
-        let stopped_for = (0..workers).map(|_| AtomicU64::new(0)).collect();
-        SiteState { has_gaps: false.into(), stopped_for }
+impl Sites {
+    pub(crate) fn new(followers: &Arc<Followers>) -> Sites {
+        Sites {
+            node: Arc::clone(&followers.node),
+            followers: Arc::clone(followers),
+            needs_full_sync: false.into(),
+            stopped_for: (0..followers.node.config.workers).map(|_| AtomicU64::new(0)).collect(),
+        }
     }
 
     pub(crate) fn note_stopped(&self, worker: usize, switch: u64) {
         self.stopped_for[worker].store(switch, Release);
     }
-}
 
-fn data_nodes(map: &ClusterMap) -> impl Iterator<Item = &Member> {
-    map.members.values().filter(|it| !it.is_witness())
-}
-
-impl Shared {
-    /// As of the last map.
-    pub fn site(&self) -> Arc<Site> {
+    /// The agreed state of the site, as of the last map.
+    pub(crate) fn site(&self) -> Arc<Site> {
         Arc::clone(&self.node.routing().site)
     }
 
     /// The lineage of the cluster's keys; `None` until all members know of lineages.
-    pub fn lineage(&self) -> Option<Lineage> {
+    pub(crate) fn lineage(&self) -> Option<Lineage> {
         self.node.routing().lineage
     }
 
-    /// Applies the site of a map that no worker routes by yet.
-    pub(super) fn follow_site(&self, map: &ClusterMap) {
+    /// Applies the site of a map that no worker routes by yet. Returns whether the cluster has become a standby, or
+    /// ceased to be one.
+    pub(crate) fn follow_map(&self, map: &ClusterMap) -> bool {
         let site = crate::base::proposal::site_of(map);
         if site.is_syncing {
             // Its own followers must not see it half loaded.
@@ -75,31 +81,33 @@ impl Shared {
         }
         // The former source resumes behind this cut, so no write may fall into it.
         if let Some(cut) = site.branch.and_then(|it| it.first_cut) {
-            self.cuts.observe(cut + 1);
+            self.followers.cuts.observe(cut + 1);
         }
         self.node
             .shortcuts
             .set(Reason::StandbyBusy, site.is_syncing || site.is_promoting || site.switch.is_some());
-        if self.node.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
-            self.cuts.followed_up_to.store(0, Relaxed);
-            self.settings.limits_version.fetch_add(1, Release);
+        let is_standby = site.source.is_some();
+        let has_new_role = self.node.shortcuts.set(Reason::Standby, is_standby) != is_standby;
+        if has_new_role {
+            self.followers.cuts.followed_up_to.store(0, Relaxed);
         }
+        has_new_role
     }
 
     /// Whether writes wait, because a standby may have been promoted while this node was down.
     #[inline]
-    pub fn may_be_replaced(&self) -> bool {
+    pub(crate) fn may_be_replaced(&self) -> bool {
         self.node.shortcuts.has(Reason::MayBeReplaced)
     }
 
-    /// Ends that wait: the standbys have answered, or have had their time.
-    pub fn note_standbys_asked(&self) {
+    /// Lets writes go on after a start: the standbys have answered, or have had their time.
+    pub(crate) fn note_standbys_asked(&self) {
         self.node.shortcuts.set(Reason::MayBeReplaced, false);
         self.node.changed();
     }
 
     /// Whether this is the node that follows the source and takes the scheduled backups.
-    pub fn runs_site_tasks(&self) -> bool {
+    pub(crate) fn runs_site_tasks(&self) -> bool {
         // The node that has a snapshot to load, or else the oldest process, which neither a join nor a move changes.
         let routing = self.node.routing();
         let loader = routing.site.snapshot.as_ref().filter(|_| routing.lineage.is_some()).map(|it| it.node);
@@ -111,11 +119,11 @@ impl Shared {
     }
 
     /// Whether all members can be part of a standby.
-    pub fn knows_sites(&self) -> bool {
+    pub(crate) fn knows_sites(&self) -> bool {
         self.node.map().feature_level() >= FeatureLevel::V0_2
     }
 
-    /// Other names of the cluster come out when the link is opened.
+    /// Whether this is the address of a member. Other names of the cluster come out when the link is opened.
     pub(crate) fn is_own_address(&self, host: &str, port: u16) -> bool {
         let ip = if host == "localhost" {
             Some(std::net::IpAddr::from([127, 0, 0, 1]))
@@ -132,7 +140,7 @@ impl Shared {
     }
 
     /// Where another site reaches the nodes with data, in an order that is the same on all nodes.
-    pub fn site_addresses(&self, uses_tls: bool) -> Vec<(stdx::NodeId, Address)> {
+    pub(crate) fn site_addresses(&self, uses_tls: bool) -> Vec<(stdx::NodeId, Address)> {
         let map = self.node.map();
         let address = |it: &Member| {
             let host = map.hostname_of(it.node).map_or_else(|| it.resp.ip().to_string(), str::to_owned);
@@ -143,7 +151,7 @@ impl Shared {
     }
 
     /// What this cluster tells another; `None` if this node's map may be out of date, or below feature level 9.
-    pub fn greeting(&self) -> Option<Greeting> {
+    pub(crate) fn greeting(&self) -> Option<Greeting> {
         let routing = self.node.routing();
         let lineage = routing.lineage.filter(|_| self.node.may_serve(self.node.clock.mono()))?;
         let nodes = self.site_addresses(self.node.limits().replicates_over_tls).into_iter().map(|it| it.1);
@@ -168,7 +176,7 @@ impl Shared {
     }
 
     /// Proposes a change, which all living nodes have applied when it is answered. False if it changes nothing.
-    pub fn change_site(&self, change: impl FnOnce(&mut Site), answer: ProposalAnswer) -> bool {
+    pub(crate) fn change_site(&self, change: impl FnOnce(&mut Site), answer: ProposalAnswer) -> bool {
         let routing = self.node.routing();
         let mut site = Site::clone(&routing.site);
         change(&mut site);
@@ -185,52 +193,42 @@ impl Shared {
     }
 
     /// The last cut that a write through this node may be in, once all have ended for the switch with this number.
-    pub fn cut_of_last_write(&self, switch: u64) -> Option<u64> {
-        self.site_state.stopped_for.iter().all(|it| it.load(Acquire) == switch).then(|| self.cuts.present())
-    }
-
-    /// How many databases clients select by number.
-    pub fn databases(&self) -> u16 {
-        self.dialect.databases()
-    }
-
-    /// What this node may hold, and how much of that is in use. The limit is 0 if there is none.
-    pub fn memory_limit_and_use(&self) -> (u64, u64) {
-        (self.memory.usage.limit(), self.memory.usage.kept_bytes())
+    pub(crate) fn cut_of_last_write(&self, switch: u64) -> Option<u64> {
+        self.stopped_for.iter().all(|it| it.load(Acquire) == switch).then(|| self.followers.cuts.present())
     }
 
     /// Whether this node is part of a standby, and needs its memory for the link rather than for spare copies.
-    pub(super) fn is_full_standby(&self) -> bool {
-        let limit = self.memory.usage.limit();
+    pub(crate) fn is_full_standby(&self) -> bool {
+        let limit = self.followers.usage.limit();
         self.node.is_standby()
             && limit > 0
-            && self.memory.usage.kept_bytes() > limit - limit / STANDBY_RESERVE_SHARE
+            && self.followers.usage.kept_bytes() > limit - limit / STANDBY_RESERVE_SHARE
     }
 
     /// Before a partition takes a new role. One that continues from an older or partial copy fits no position.
-    pub(super) fn note_gaps(&self, state: &mut State, before: Option<&Assignment>, now: &Assignment) {
+    pub(crate) fn note_lost_keys(&self, state: &mut State, before: Option<&Assignment>, now: &Assignment) {
         if now.primary == Some(self.node.me())
             && (state.unpersisted.is_partial || before.is_some_and(|it| it.is_lost))
         {
             state.backlog = None;
-            self.site_state.has_gaps.fetch_or(self.node.is_standby(), Relaxed);
+            self.needs_full_sync.fetch_or(self.node.is_standby(), Relaxed);
         }
     }
 
     /// Sets whether this node of a standby has lost keys, so that a full sync is due. Returns whether it had.
-    pub fn replace_gaps(&self, has_gaps: bool) -> bool {
-        self.site_state.has_gaps.swap(has_gaps, Relaxed)
+    pub(crate) fn swap_needs_full_sync(&self, needs: bool) -> bool {
+        self.needs_full_sync.swap(needs, Relaxed)
     }
 
     /// The standby has all that its source had at this time.
-    pub fn note_followed(&self, at: Wall) {
-        self.cuts.followed_up_to.store(at.0, Relaxed);
+    pub(crate) fn note_followed(&self, at: Wall) {
+        self.followers.cuts.followed_up_to.store(at.0, Relaxed);
     }
 
     /// For INFO, metrics and the dashboard.
-    pub fn site_info(&self) -> SiteInfo {
+    pub(crate) fn info(&self) -> SiteInfo {
         let site = self.site();
-        let at = self.cuts.followed_up_to.load(Relaxed);
+        let at = self.followers.cuts.followed_up_to.load(Relaxed);
         let lag_ms = (site.source.is_some() && at > 0).then(|| self.node.clock.wall().0.saturating_sub(at));
         let backup_overdue_seconds =
             site.backup_due.as_ref().map_or(0, |it| (self.node.clock.wall().0 / 1_000).saturating_sub(it.1));
@@ -240,7 +238,7 @@ impl Shared {
             cluster_id: self.node.topology.cluster_id(),
             lag_ms,
             followers: self.followers.infos(),
-            backlog_bytes: self.memory.usage.backlog_bytes.load(Relaxed),
+            backlog_bytes: self.followers.usage.backlog_bytes.load(Relaxed),
         }
     }
 }
