@@ -13,7 +13,7 @@
 //! ```
 //! - `queues.rs`: `lru`, `s3fifo` and `adaptive`, which follows whichever of the two is better at the
 //!   time by simulating both on a sample of the keys.
-//! - `sized.rs`: `gdsf`, a heap of priorities by size and uses.
+//! - `gdsf.rs`: `gdsf`, a heap of priorities by size and uses.
 //! - `sampled.rs`: `lfu` and `random` sample keys from the tables. `ttl` uses the expiry index.
 //!
 //! A new rule gets its names in `policy.rs`, its choice in `evictor.rs`, and its way to count uses in `access_clock.rs`.
@@ -29,6 +29,7 @@ mod chunks;
 mod dead;
 mod entries;
 mod evictor;
+mod gdsf;
 mod ghost;
 #[cfg(test)]
 mod model;
@@ -38,7 +39,6 @@ mod removed;
 mod ring;
 mod sampled;
 mod shadow;
-mod sized;
 mod tick_times;
 mod token;
 

@@ -4,7 +4,7 @@ use crate::base::Published;
 use crate::base::platform::Ended;
 use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::observation::totals::Totals;
-use crate::partition::locks::LockedStates;
+use crate::partition::mutexes::LockedStates;
 use crate::partition::{Role, State};
 use crate::shared::clients::pause::PauseScope;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;

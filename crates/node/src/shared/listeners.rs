@@ -2,7 +2,7 @@
 
 use crate::base::SlabId;
 use crate::base::invalidation::TrackingStats;
-use crate::partition::locks::PartitionHandle;
+use crate::partition::mutexes::PartitionHandle;
 use crate::partition::pending_invalidations::PendingInvalidations;
 use crate::shared::local_node::LocalNode;
 use commands::info::TrackingInfo;

@@ -231,7 +231,7 @@ impl Shared {
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         let partition_locks = self.node.partition_locks();
         let map = self.node.map();
-        let copy = |handle: crate::partition::locks::PartitionHandle<'_>| {
+        let copy = |handle: crate::partition::mutexes::PartitionHandle<'_>| {
             let state = handle.state.lock();
             let is_behind = matches!(state.role, crate::partition::Role::None)
                 || map.role_of(self.node.me(), handle.id) == cluster::Role::Learner;

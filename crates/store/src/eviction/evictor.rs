@@ -4,10 +4,10 @@ use crate::eviction::access_clock::{AccessClock, Note};
 use crate::eviction::census::Soonest;
 use crate::eviction::dead::Dead;
 use crate::eviction::entries::Entries;
+use crate::eviction::gdsf::Gdsf;
 use crate::eviction::policy::{Policy, Rule, Scope};
 use crate::eviction::queues::Queues;
 use crate::eviction::sampled::Sampled;
-use crate::eviction::sized::Sized;
 use crate::eviction::token::Token;
 use std::sync::Arc;
 use stdx::Random;
@@ -44,7 +44,7 @@ enum Order {
     None,
     Soonest(Soonest),
     Queues(Box<Queues>),
-    Sized(Sized),
+    Gdsf(Gdsf),
     Any(Sampled),
     LeastFrequent(Sampled),
 }
@@ -57,7 +57,7 @@ impl Evictor {
             Policy::Evict(_, rule @ (Rule::Lru | Rule::S3Fifo | Rule::Adaptive)) => {
                 Order::Queues(Box::new(Queues::new(rule)))
             }
-            Policy::Evict(_, Rule::Gdsf) => Order::Sized(Sized::default()),
+            Policy::Evict(_, Rule::Gdsf) => Order::Gdsf(Gdsf::default()),
             Policy::Evict(scope, Rule::Lfu) => Order::LeastFrequent(Sampled::new(scope)),
             Policy::Evict(scope, Rule::Random) => Order::Any(Sampled::new(scope)),
             // Only keys with a TTL can be ordered by it, whatever the scope.
@@ -124,11 +124,11 @@ impl Evictor {
             Order::None => None,
             Order::Soonest(soonest) => soonest.victim(entries),
             Order::Queues(queues) => queues.victim(entries, dead, &self.access_clock),
-            Order::Sized(sized) => sized.victim(entries, dead),
+            Order::Gdsf(gdsf) => gdsf.victim(entries, dead),
             Order::Any(sampled) => sampled.any(entries, dead, random),
             Order::LeastFrequent(sampled) => sampled.least_frequent(entries, dead, random),
         }?;
-        if self.has_token_left_out() {
+        if self.victim_leaves_queue() {
             self.dead.give_out(victim);
         }
         Some(victim)
@@ -138,8 +138,8 @@ impl Evictor {
     pub fn give_back(&mut self, victim: Token) {
         if let Order::Soonest(soonest) = &mut self.order {
             soonest.pass_over(victim.partition());
-        } else if self.has_token_left_out() && self.dead.give_back(victim) {
-            // Size 0 gives it the highest priority under `gdsf`, so it is not the next victim again.
+        } else if self.victim_leaves_queue() && self.dead.give_back(victim) {
+            // Size 0 makes `gdsf` evict it last, so it is not the next victim again.
             self.take(Note::Inserted(victim, 0));
         }
     }
@@ -149,7 +149,7 @@ impl Evictor {
         match &self.order {
             Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.len(),
-            Order::Sized(sized) => sized.len(),
+            Order::Gdsf(gdsf) => gdsf.len(),
             Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.len(),
         }
     }
@@ -175,7 +175,7 @@ impl Evictor {
             Order::None => 0,
             Order::Soonest(soonest) => soonest.bytes(),
             Order::Queues(queues) => queues.bytes(),
-            Order::Sized(sized) => sized.bytes(),
+            Order::Gdsf(gdsf) => gdsf.bytes(),
             Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.bytes(),
         };
         (order + self.dead.bytes() + self.notes.capacity() * size_of::<Note>()) as u64
@@ -186,11 +186,11 @@ impl Evictor {
         matches!(&self.order, Order::Queues(queues) if queues.is_by_recency())
     }
 
-    /// Whether the token of a victim has left its queue.
-    fn has_token_left_out(&self) -> bool {
+    /// Whether choosing a victim takes its token out of the order.
+    fn victim_leaves_queue(&self) -> bool {
         match &self.order {
             Order::None | Order::Soonest(_) | Order::LeastFrequent(_) => false,
-            Order::Queues(_) | Order::Sized(_) => true,
+            Order::Queues(_) | Order::Gdsf(_) => true,
             Order::Any(sampled) => sampled.has_list(),
         }
     }
@@ -230,7 +230,7 @@ impl Evictor {
         match &mut self.order {
             Order::None | Order::Soonest(_) => {}
             Order::Queues(queues) => queues.insert(token, &self.access_clock),
-            Order::Sized(sized) => sized.insert(token, u64::from(bytes)),
+            Order::Gdsf(gdsf) => gdsf.insert(token, u64::from(bytes)),
             Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.insert(token),
         }
     }
@@ -256,7 +256,7 @@ impl Evictor {
         let looked = match &mut self.order {
             Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.sweep(dead),
-            Order::Sized(sized) => sized.sweep(dead),
+            Order::Gdsf(gdsf) => gdsf.sweep(dead),
             Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.sweep(dead),
         };
         looked as u64

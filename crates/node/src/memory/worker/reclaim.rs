@@ -1,7 +1,7 @@
 //! Freeing invalidated keys ahead of active expiry, so that no live key is evicted in their place.
 
 use crate::memory::partition::data_meter::Pool;
-use crate::partition::locks::PartitionHandle;
+use crate::partition::mutexes::PartitionHandle;
 use crate::shared::Room;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;

@@ -14,7 +14,7 @@
 //! Keys that were invalidated by tag or prefix go the same way, once a sweep has marked them as expired.
 
 use crate::base::wakes;
-use crate::partition::locks::PartitionHandle;
+use crate::partition::mutexes::PartitionHandle;
 use crate::worker::cron::Cron;
 use crate::worker::env::Env;
 use crate::worker::notify::Notifications;

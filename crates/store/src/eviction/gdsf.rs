@@ -31,7 +31,7 @@ struct Ranked {
 
 /// What the rule `Gdsf` needs.
 #[derive(Debug, Default)]
-pub(crate) struct Sized {
+pub(crate) struct Gdsf {
     chunks: Vec<Box<[Ranked]>>,
     len: usize,
     inflation: u32,
@@ -49,7 +49,7 @@ fn seen(token: Token, uses: u8) -> Token {
     token.with_tick(uses.min(TICKS as u8 - 1))
 }
 
-impl Sized {
+impl Gdsf {
     /// Tokens, those of removed keys included.
     pub(crate) fn len(&self) -> u64 {
         self.len as u64
@@ -180,14 +180,14 @@ mod tests {
 
     #[test]
     fn the_least_use_per_byte_goes_first_and_fades() {
-        let (mut sized, mut dead, mut model) = (Sized::default(), Dead::default(), Model::default());
+        let (mut gdsf, mut dead, mut model) = (Gdsf::default(), Dead::default(), Model::default());
         for (key, bytes) in [(1, 1_000), (2, 100), (3, 10_000), (4, 500)] {
-            sized.insert(model.add(key, 1, bytes), bytes);
+            gdsf.insert(model.add(key, 1, bytes), bytes);
         }
         // The largest was used often enough to outlast the next, and the smallest is not used again.
         model.set_uses(3, 15);
         let mut order = Vec::new();
-        while let Some(token) = sized.victim(&mut model, &mut dead) {
+        while let Some(token) = gdsf.victim(&mut model, &mut dead) {
             order.push(model.take(token));
         }
         assert_eq!(order, [1, 3, 4, 2]);
@@ -196,44 +196,43 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn inflation_goes_round() {
-        let (mut sized, mut dead, mut model) = (Sized::default(), Dead::default(), Model::default());
-        sized.inflation = u32::MAX - 1_000_000;
+        let (mut gdsf, mut dead, mut model) = (Gdsf::default(), Dead::default(), Model::default());
+        gdsf.inflation = u32::MAX - 1_000_000;
         let mut random = Random::seeded(3);
         for key in 0..20_000u64 {
             let bytes = 20 + random.below(5_000);
-            sized.insert(model.add(key, 1, bytes), bytes);
+            gdsf.insert(model.add(key, 1, bytes), bytes);
             if key >= 100 {
-                let before = sized.inflation;
-                let token = sized.victim(&mut model, &mut dead).expect("a hundred keys");
+                let before = gdsf.inflation;
+                let token = gdsf.victim(&mut model, &mut dead).expect("a hundred keys");
                 model.take(token);
-                assert!(sized.inflation.wrapping_sub(before) < 1 << 31);
+                assert!(gdsf.inflation.wrapping_sub(before) < 1 << 31);
             }
         }
-        assert!(sized.inflation < 1 << 31, "it went round");
-        assert!(sized.len() == 100 && sized.chunks.len() <= 2);
+        assert!(gdsf.inflation < 1 << 31, "it went round");
+        assert!(gdsf.len() == 100 && gdsf.chunks.len() <= 2);
         assert!(
-            (0..sized.len).all(
-                |at| sized.height(sized.get(at)) >= sized.height(sized.get(at.saturating_sub(1) / ARITY))
-            )
+            (0..gdsf.len)
+                .all(|at| gdsf.height(gdsf.get(at)) >= gdsf.height(gdsf.get(at.saturating_sub(1) / ARITY)))
         );
     }
 
     #[test]
     #[cfg_attr(miri, ignore)]
     fn dead_tokens_are_swept_out_of_the_heap() {
-        let (mut sized, mut dead, mut model) = (Sized::default(), Dead::default(), Model::default());
+        let (mut gdsf, mut dead, mut model) = (Gdsf::default(), Dead::default(), Model::default());
         for key in 0..10_000u64 {
-            sized.insert(model.add(key, 1, 10 + key % 900), 10 + key % 900);
+            gdsf.insert(model.add(key, 1, 10 + key % 900), 10 + key % 900);
         }
         for key in (0..10_000).filter(|key| key % 10 > 0) {
             dead.remove(model.token(key));
             model.take(model.token(key));
         }
-        (0..400).for_each(|_| assert!(sized.sweep(&mut dead) <= SWEPT));
-        assert_eq!((sized.len(), dead.len()), (1_000, 0));
-        assert!(sized.bytes() < 30_000);
+        (0..400).for_each(|_| assert!(gdsf.sweep(&mut dead) <= SWEPT));
+        assert_eq!((gdsf.len(), dead.len()), (1_000, 0));
+        assert!(gdsf.bytes() < 30_000);
         let mut gone = 0;
-        while let Some(token) = sized.victim(&mut model, &mut dead) {
+        while let Some(token) = gdsf.victim(&mut model, &mut dead) {
             model.take(token);
             gone += 1;
         }

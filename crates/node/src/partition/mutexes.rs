@@ -1,7 +1,7 @@
-//! The partitions of a node and their locks.
+//! The partitions of a node and their mutexes. The locks that transactions hold on keys are [`crate::transaction::locks`].
 //!
-//! A lock guards a *group* of neighbouring partitions. With several workers a group is one partition, so they
-//! rarely contend. With one worker all partitions are one group: other threads need the lock only briefly,
+//! A mutex guards a *group* of neighbouring partitions. With several workers a group is one partition, so they
+//! rarely contend. With one worker all partitions are one group: other threads need the mutex only briefly,
 //! and the worker keeps it for a whole batch instead of paying for an atomic exchange per command and stage.
 //!
 //! Only scripts lock partitions on demand ([`PartitionLocks::lock_more`]), and only one thread at a time may
