@@ -78,12 +78,7 @@ impl Executor<'_> {
                 let state = &mut *states[at].1;
                 let hash = state.store.hash(key);
                 let is_due = state.store.due_since(db, key, hash, wall).is_some();
-                self.check_lock(
-                    state,
-                    command.only_database(db),
-                    hash,
-                    mode.max(Mode::exclusive_if(is_due)),
-                )?;
+                self.check_lock(state, command.only_database(db), hash, mode.for_key(is_due))?;
                 if is_due {
                     self.may_expire(wall)?;
                     self.expire_key(id, state, key);

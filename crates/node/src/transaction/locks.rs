@@ -41,6 +41,11 @@ impl Mode {
         if is_exclusive { Mode::Exclusive } else { Mode::Shared }
     }
 
+    /// The mode for one key. Finding it expired deletes it, whatever the command does.
+    pub(crate) fn for_key(self, has_expired: bool) -> Mode {
+        if has_expired { Mode::Exclusive } else { self }
+    }
+
     /// Whether its holder may change the key.
     pub(crate) fn writes(self) -> bool {
         match self {

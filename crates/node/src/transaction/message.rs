@@ -259,7 +259,7 @@ pub(crate) enum Action {
     Part,
     /// Like `RunWithCopies`, preceded by such a step, whose workspace has large operands and gets a large result.
     RunInParts,
-    /// Brings completion records for the last step; exclusive if the transaction publishes. Feature level 8.
+    /// Brings completion records for the last step. Feature level 8.
     Complete,
 }
 
@@ -309,6 +309,16 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
+    /// The [`Action::Complete`] of a transaction. It locks nothing, so its mode carries `has_messages`.
+    pub(crate) fn completing(self, has_messages: bool) -> Operation {
+        Operation { action: Action::Complete, mode: Mode::exclusive_if(has_messages), ..self }
+    }
+
+    /// Of an [`Action::Complete`]: whether its transaction has published messages.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.mode == Mode::Exclusive
+    }
+
     pub(crate) fn encode(&self, arguments: &[&[u8]], out: &mut Argv) {
         let flags = bits([
             // One bit: a third mode needs another encoding, and a feature level.

@@ -259,7 +259,7 @@ impl Executor<'_> {
             Action::Clock => return self.read_clock(step),
             Action::Complete => {
                 step.completions = first.to_vec();
-                step.has_messages = operation.mode == crate::transaction::locks::Mode::Exclusive;
+                step.has_messages = operation.has_messages();
                 return Ok(());
             }
             Action::Undo => return self.undo_branches(step),

@@ -49,7 +49,7 @@ impl Executor<'_> {
             if due.is_some() {
                 self.may_expire(time).map_err(|_| Stop::Wait(None))?;
             }
-            self.take_lock(step, states[at].1, *wanted, mode.max(Mode::exclusive_if(due.is_some())), time)?;
+            self.take_lock(step, states[at].1, *wanted, mode.for_key(due.is_some()), time)?;
             self.note_attempt(step, states[at].1, wanted.lock);
             expired.extend(due.map(|key| (at, key)));
         }

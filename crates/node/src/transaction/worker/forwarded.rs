@@ -56,10 +56,10 @@ pub(super) fn push_completions(group: &mut Group, env: &Env) -> bool {
         completion.encode(&mut with_replies);
         Completion { reply: &[], ..completion }.encode(&mut without);
     }
-    let mode = Mode::exclusive_if(!group.attempt.published.is_empty());
+    let complete = base.completing(!group.attempt.published.is_empty());
     for at in 0..rounds.participants.len() {
         let records = if at == 0 { &with_replies } else { &without };
-        rounds.push_blind(at, Operation { action: Action::Complete, mode, ..base }, &[records]);
+        rounds.push_blind(at, complete, &[records]);
     }
     rounds.has_writes = true;
     true
