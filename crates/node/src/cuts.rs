@@ -8,7 +8,7 @@
 //! After an outage, [`rewind`] takes all partitions back to one sealed cut. Without a log, [`saves`] ends all snapshots
 //! at one. [`crate::followers`] get the changes from cut to cut.
 //!
-//! The mutex here is taken before those of partitions, never under one.
+//! The mutexes of [`Cuts`] are taken before those of partitions, never under one.
 
 pub(crate) mod clock;
 pub(crate) mod partition;

@@ -4,7 +4,7 @@
 //! arrival to its reply, and other nodes report what they have spent on it ([`wire`]).
 //!
 //! What every request touches is kept by worker ([`base::stats`]), and summed only when it is read. [`Telemetry`] has
-//! the rest, under locks: it is written only for what is slow, large or sampled. Figures about keys are added up over the
+//! the rest, under locks: it is written only for what is slow, large or sampled. Counts and sizes of keys are added up over the
 //! partitions on demand ([`totals`]), and over the cluster by asking the other nodes.
 
 pub(crate) mod base;

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
 use stdx::Mono;
 use stdx::stores::Stores;
 
-/// By their ids.
+/// The search indexes of this node, by their ids.
 pub(crate) struct Indexes {
     node: Arc<LocalNode>,
     usage: Arc<Usage>,

@@ -5,7 +5,8 @@
 //! locks or the cluster: it sees keys only as [`Document`]s.
 //!
 //! A type of field is declared in `schema`, read from keys in `document`, kept in `index`, asked for in `query`,
-//! matched in `share` and described in `info`. `vector::field` chooses between the kinds of vector index.
+//! matched in `filter`, sorted in `column` and `share`, and described in `info`. `vector::field` chooses between the
+//! kinds of vector index. A node of an older release cannot build a new type, so that needs the new feature level.
 
 mod aggregate;
 mod arguments;

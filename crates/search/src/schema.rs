@@ -175,7 +175,7 @@ impl Field {
     }
 }
 
-/// Or what precedes the alias before one.
+/// Whether the word is a type of field, or the `AS` of an alias.
 fn is_type(word: &[u8]) -> bool {
     ["TEXT", "TAG", "NUMERIC", "VECTOR", "AS"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }

@@ -17,6 +17,7 @@
 //! - `sampled.rs`: `lfu` and `random` sample keys from the tables. `ttl` uses the expiry index.
 //!
 //! A new rule gets its names in `policy.rs`, its choice in `evictor.rs`, and its way to count uses in `access_clock.rs`.
+//! A node of an older release ignores a name that it does not know, so a store may take it only from the new feature level on.
 //!
 //! A tracked key takes eight bytes of queue and about three of ghost; sampling policies take nothing. Without
 //! a policy nothing is stored or reported. One eviction examines at most 32 keys. Left out: admission (a

@@ -1,6 +1,6 @@
 //! Whether this node may serve what the map says it owns.
 //!
-//! A primary serves only under a lease granted through the Raft leader (design rule 3). The control plane
+//! A primary serves only under a lease granted through the Raft leader. The control plane
 //! keeps the [`cluster::lease::LeaseHolder`]; the data plane needs only the instant at which the lease
 //! expires. A sole member needs no lease, because no other node could take over from it.
 

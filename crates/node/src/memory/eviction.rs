@@ -1,6 +1,6 @@
 //! Eviction: the evictor chooses among the keys that this node is primary of, and removals are effects.
 //!
-//! Replicas never evict by themselves: they receive removals like any other change (design rule 10). A node
+//! Replicas never evict by themselves: they receive removals like any other change. A node
 //! counts all its data against its limit, replicas included, but evicts only as primary.
 //! By [`crate::memory::credit`] it has the primaries of its replicas evict too.
 //!
