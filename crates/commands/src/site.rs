@@ -130,6 +130,8 @@ pub struct Snapshot {
     pub file: String,
     /// Whether it is a backup of a cluster, and not the RDB file of a Redis.
     pub is_backup: bool,
+    /// Its number of keys; `None` until it has been read to its end.
+    pub keys: Option<u64>,
     /// The standby's position once it is loaded.
     pub position: Position,
 }

@@ -1,6 +1,7 @@
 //! Directed runs of two sites. Each shows one rule, and fails with the bug that is planted to break that rule.
 
 mod promotion;
+mod without_lineage;
 
 use super::run::{Fault, Outcome, Run};
 use super::*;
@@ -125,23 +126,6 @@ fn random_episodes_lose_nothing() {
     for log in [Log::Off, Log::EverySecond, Log::Always] {
         check(log, |run| (0..EPISODES).try_for_each(|_| episode(run)));
     }
-}
-
-#[test]
-fn a_source_without_a_lineage_is_judged_by_the_keys_of_all_its_nodes() -> Outcome {
-    let mut run = unstarted(Log::Off);
-    run.pair.sites.iter_mut().for_each(|it| it.setup.has_previous_level = true);
-    begin(&mut run)?;
-    fill(&mut run, 0..1_000, 16)?;
-    await_size(&mut run)?;
-    overrun(&mut run, |run| fill(run, 1_000..1_100, 16))?;
-    await_size(&mut run)?;
-    run.ledger.think_time_max = None;
-    super::restart(&mut run, 0, NODES)?;
-    run.until("the standby stops", |run| run.state(1).stop == Some(Stop::SourceLoss))?;
-    require(size_of(&mut run, at(1, 0))? > Some(1_100), "it keeps its keys")?;
-    run.order(1, "RESYNC")??;
-    await_size(&mut run)
 }
 
 #[test]

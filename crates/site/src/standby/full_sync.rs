@@ -91,7 +91,7 @@ pub(super) async fn download(
     }
     disk.sync_directory().with_context(cannot)?;
     connection.patience = patience;
-    Ok(Snapshot { node: cx.shared.me().0, file: name, is_backup, position })
+    Ok(Snapshot { node: cx.shared.me().0, file: name, is_backup, keys: None, position })
 }
 
 /// A file as a stream.

@@ -45,8 +45,8 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
         let Err(error) = link.attempt(&place).await;
         cx.progress.is_behind.set(false);
         let stop = error.downcast_ref::<Halt>().map(|it| it.0);
-        // The other nodes of a source that is down would only repeat it in other words.
-        if stop.is_some()
+        // The other nodes of a source that is down, or has lost keys, would only repeat it in other words.
+        if stop.is_some_and(|it| it != Stop::SourceLoss || cx.site().stop != stop)
             || place == link.source
             || cx.site().error.as_deref().is_none_or(|it| it == RECEIVING)
         {
@@ -226,8 +226,11 @@ impl<'c> Link<'c> {
         if descent.permit(&site, offer, u64::MAX, follows_loss).is_ok() {
             return Ok(());
         }
-        // The keys of a snapshot that is not loaded yet cannot be counted.
-        let keys = if site.snapshot.is_some() { u64::MAX } else { applier.count_keys().await? };
+        // A snapshot that is not loaded yet stands for the cluster's keys.
+        let keys = match &site.snapshot {
+            Some(snapshot) => snapshot.keys.unwrap_or(u64::MAX),
+            None => applier.count_keys().await?,
+        };
         Ok(descent.permit(&site, offer, keys, follows_loss)?)
     }
 
@@ -262,6 +265,7 @@ impl<'c> Link<'c> {
         let inbox = Inbox::new(cx, position.offset)?;
         let syncing = async {
             let contents = full_sync::inspect(cx, &snapshot).await?;
+            let snapshot = Snapshot { keys: Some(contents.keys), ..snapshot };
             offer.keys = contents.keys;
             self.permit(descent, &offer, &mut Applier::open(cx).await?).await?;
             if !is_forced {
