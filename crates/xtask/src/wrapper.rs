@@ -21,7 +21,7 @@ use tempfile::TempDir;
 /// Set while cargo calls this program as that wrapper: to the user's own one, such as sccache, or to nothing.
 const NEXT_WRAPPER: &str = "XTASK_NEXT_RUSTC_WRAPPER";
 /// The unit tests of these crates compute for minutes unless they are optimised.
-const OPTIMISED_TESTS: &[&str] = &["store"];
+const OPTIMISED_TESTS: &[&str] = &["sim", "store"];
 
 /// A cargo that calls a copy of this program, which lasts as long as the directory. The build replaces the original.
 pub(crate) fn wrapping_cargo(root: &Path) -> Result<(Command, TempDir)> {
