@@ -105,21 +105,12 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             documents: DocumentClients::new(seed, &options),
             operations_per_round: if is_counted { operations.div_ceil(counted_rounds) } else { 1 },
         };
-        let title = format!("seed {seed}");
-        println!("   {title}, {} nodes: {}", run.nodes, options.labels().join(","));
-        // One more host, for the node that comes and goes.
-        let network = Network::new(run.nodes + 1)?;
-        let name = format!("every round ends whole, {title}");
-        match network.at_clients(|| run.play(&network, &mut seen)) {
-            Ok(slowest) => report.at_most(&name, slowest.as_secs_f64(), HEAL_TIMEOUT.as_secs_f64(), "s"),
-            Err(error) => report.require(&name, false, error),
-        }
-        run.documents.judge(&mut report, &title);
-        if !options::may_lose(&options) {
-            judge_registers(&mut report, &title, &run.registers);
-            judge_order(&mut report, &title, &run.contenders);
-            run.multi_key.judge(&mut report, &title, &context.artefacts())?;
-        }
+        println!("   seed {seed}, {nodes} nodes: {}", options.labels().join(","));
+        let verdict = run.judge(&mut seen)?;
+        // The report is printed at the end, which may be more than an hour away.
+        println!("   seed {seed} {}", if verdict.passed() { "passed" } else { "failed" });
+        verdict.failed_rows().iter().for_each(|row| println!("   {row}"));
+        report.append(verdict);
         if is_counted {
             figures.add(&run.multi_key.figures());
         }
@@ -196,6 +187,25 @@ fn judge_order(report: &mut Report, title: &str, contenders: &Contenders) {
 }
 
 impl Run<'_> {
+    /// Plays all rounds on hosts of their own, and checks what the clients saw.
+    fn judge(&self, seen: &mut Seen) -> Result<Report> {
+        let (mut report, title) = (Report::default(), format!("seed {}", self.seed));
+        // One more host, for the node that comes and goes.
+        let network = Network::new(self.nodes + 1)?;
+        let name = format!("every round ends whole, {title}");
+        match network.at_clients(|| self.play(&network, seen)) {
+            Ok(slowest) => report.at_most(&name, slowest.as_secs_f64(), HEAL_TIMEOUT.as_secs_f64(), "s"),
+            Err(error) => report.require(&name, false, error),
+        }
+        self.documents.judge(&mut report, &title);
+        if !options::may_lose(self.options) {
+            judge_registers(&mut report, &title, &self.registers);
+            judge_order(&mut report, &title, &self.contenders);
+            self.multi_key.judge(&mut report, &title, &self.context.artefacts())?;
+        }
+        Ok(report)
+    }
+
     /// Starts the nodes, of the previous release if the options say so.
     fn form(&self, network: &Network) -> Result<Cluster> {
         let hosts = cluster::Options::on_hosts(network.nodes()).flag("--enable-debug-command", "yes");
