@@ -32,6 +32,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/net/src/io/poll/aio.rs",
     "crates/net/src/io/uring/long_reads.rs",
     "crates/net/src/io/uring/sys.rs",
+    "crates/net/src/io/uring/sys/buffers.rs",
     "crates/node/src/execute/script/fiber.rs",
     "crates/protocol/src/append.rs",
     "crates/scripting/build.rs",
