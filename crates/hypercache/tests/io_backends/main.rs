@@ -190,6 +190,32 @@ fn abrupt_disconnects_do_not_affect_other_clients() {
 }
 
 #[test]
+fn a_blocked_client_is_forgotten_if_it_has_reset_before_its_input_was_read() {
+    on_each(2, Limits::default(), |server| {
+        let mut steady = server.client();
+        let mut pipeline = Vec::new();
+        (0..30_000).for_each(|_| encode(&mut pipeline, &[b"SET", b"k", &[b'v'; 1_000]]));
+        for round in 0..=200 {
+            let is_choked = round == 200;
+            if is_choked {
+                steady.check(&[b"CLIENT", b"PAUSE", b"60000", b"WRITE"], b"+OK\r\n");
+            }
+            let mut client = server.client();
+            socket2::SockRef::from(&client.stream).set_linger(Some(Duration::ZERO)).expect("a plain socket");
+            client.send(&[b"BLPOP", b"list", b"0"]);
+            if is_choked {
+                client.stream.set_write_timeout(Some(Duration::from_millis(200))).expect("a plain socket");
+                assert!((0..5).any(|_| client.stream.write_all(&pipeline).is_err()), "reading stops");
+            }
+        }
+        steady.check(&[b"CLIENT", b"UNPAUSE"], b"+OK\r\n");
+        wait_until_alone(&mut steady);
+        steady.check(&[b"RPUSH", b"list", b"element"], b":1\r\n");
+        steady.check(&[b"LLEN", b"list"], b":1\r\n");
+    });
+}
+
+#[test]
 fn a_half_closed_client_gets_every_reply() {
     on_each(2, Limits::default(), |server| {
         let value = vec![b'v'; 3 << 20];

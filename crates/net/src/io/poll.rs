@@ -45,6 +45,8 @@ struct Socket {
     place: Place,
     /// The peer will send no more.
     ended: bool,
+    /// The peer has reset the connection, so its unread bytes are not worth waiting for.
+    is_reset: bool,
     /// There may be more to read, but it has used up its turn or is under backpressure.
     again: bool,
     /// The last write found the socket buffer full.
@@ -221,6 +223,11 @@ impl Loop {
                 Token(token) => {
                     let index = token - FIRST_SOCKET;
                     let closed = event.is_read_closed() || event.is_error();
+                    if event.is_error()
+                        && let Some(socket) = self.sockets.get_mut(index)
+                    {
+                        socket.is_reset = true;
+                    }
                     let is_choked = |socket: &Socket| self.core.is_choked(socket.place);
                     if closed || (event.is_readable() && self.sockets.get(index).is_some_and(is_choked)) {
                         self.read(index, closed);
@@ -338,6 +345,7 @@ impl Loop {
             stream,
             place,
             ended: false,
+            is_reset: false,
             again: false,
             full: false,
             gone: 0,
@@ -390,6 +398,7 @@ impl Loop {
             let Some(socket) = self.sockets.get_mut(index) else { break };
             if round == READS_PER_TURN_MAX || choked {
                 socket.again = true;
+                socket.ended |= choked && socket.is_reset;
                 if !choked {
                     self.again.push_back(index);
                 }

@@ -7,8 +7,11 @@
 //! Fairness: the kernel fills at most 32 buffers of one socket before it looks at the next, and all sockets
 //! together never more than the ring has; what has arrived is run once per connection and turn.
 //!
-//! A socket has at most one receive and one send in flight. Closing it cancels both; its descriptor is closed
-//! after the last completion, so that no operation ever meets a reused descriptor.
+//! A multishot receive misses a reset that it finds behind unread bytes, and a choked socket has no receive at
+//! all. So each client is also watched for a hang-up, after which its receives are single.
+//!
+//! A socket has at most one receive, one send and one watch in flight. Closing it cancels them; its descriptor
+//! is closed after the last completion, so that no operation ever meets a reused descriptor.
 
 mod long_reads;
 mod outgoing;
@@ -63,6 +66,16 @@ enum Sending {
     },
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HangUp {
+    /// A link, which notices a reset when it next sends.
+    Unwatched,
+    Watched,
+    /// The peer has closed its sending side.
+    Closed,
+    Reset,
+}
+
 struct Socket {
     stream: Arc<TcpStream>,
     place: Place,
@@ -70,6 +83,7 @@ struct Socket {
     receiving: Receiving,
     long_reads: LongReads,
     sending: Sending,
+    hang_up: HangUp,
     /// Bytes received in this turn.
     received: usize,
     /// In the list of those to run.
@@ -249,6 +263,10 @@ impl Loop {
                 if self.stopping { Ok(()) } else { self.receive_arrivals() }
             }
             Completion::Received { token, result, more } => self.received(token, result, more),
+            Completion::HungUp { token, is_reset } => {
+                self.hung_up(token, is_reset);
+                Ok(())
+            }
             Completion::Sent { token, outgoing, error } => self.sent(token, outgoing, error),
         }
     }
@@ -303,6 +321,7 @@ impl Loop {
         let shown = Shown { socket: Arc::clone(&stream) as AnySocket, is_encrypted: session.is_some() };
         self.core.show(place, shown);
         let Arrived { len, ended } = take_in(&early, session.as_deref_mut(), self.core.input(place));
+        let is_client = matches!(place, Place::Client(_));
         let index = self.sockets.insert(Socket {
             stream,
             place,
@@ -310,6 +329,7 @@ impl Loop {
             receiving: Receiving::No,
             long_reads: LongReads::default(),
             sending: Sending::No,
+            hang_up: if is_client { HangUp::Watched } else { HangUp::Unwatched },
             received: len,
             ready: false,
             ended,
@@ -317,7 +337,23 @@ impl Loop {
             session,
         });
         self.places.insert(place, index);
+        if is_client {
+            let socket = &self.sockets[index];
+            self.ring.watch_hang_up(&socket.stream, socket.token(index))?;
+        }
         self.run_input(index)
+    }
+
+    fn hung_up(&mut self, token: Token, is_reset: bool) {
+        let index = token.index as usize;
+        let socket = self.sockets.get_mut(index).filter(|socket| socket.generation == token.generation);
+        let Some(socket) = socket else { return };
+        socket.hang_up = if is_reset { HangUp::Reset } else { HangUp::Closed };
+        if socket.closed || self.stopping {
+            self.reap(index);
+        } else if !std::mem::replace(&mut socket.ready, true) {
+            self.ready.push(index);
+        }
     }
 
     fn received(&mut self, token: Token, result: io::Result<Option<Filled>>, more: bool) -> io::Result<()> {
@@ -388,10 +424,15 @@ impl Loop {
             return Ok(());
         }
         let choked = self.core.is_choked(socket.place);
+        if choked && socket.hang_up == HangUp::Reset {
+            socket.ended = true;
+            return self.write(index);
+        }
+        let is_single = socket.long_reads.is_on() || matches!(socket.hang_up, HangUp::Closed | HangUp::Reset);
         match (socket.receiving, choked) {
             // Its input has yet to run, and may be continued by a long read.
             (Receiving::No, false) if socket.long_reads.is_on() && socket.ready => {}
-            (Receiving::No, false) if socket.long_reads.is_on() => {
+            (Receiving::No, false) if is_single => {
                 self.ring.receive_once(&socket.stream, socket.token(index))?;
                 socket.receiving = Receiving::Once;
             }
@@ -399,7 +440,7 @@ impl Loop {
                 self.ring.receive(&socket.stream, socket.token(index))?;
                 socket.receiving = Receiving::Yes;
             }
-            (Receiving::Yes, _) if choked || socket.long_reads.is_on() => {
+            (Receiving::Yes, _) if choked || is_single => {
                 self.ring.cancel_receive(socket.token(index))?;
                 socket.receiving = Receiving::Ending;
             }
@@ -425,6 +466,9 @@ impl Loop {
         if let Sending::Patient { id, .. } = socket.sending {
             self.ring.cancel_send(id)?;
         }
+        if socket.hang_up == HangUp::Watched {
+            self.ring.cancel_hang_up(token)?;
+        }
         self.places.remove(place);
         self.core.hide(place);
         self.core.forget(place);
@@ -438,6 +482,7 @@ impl Loop {
             socket.closed
                 && socket.receiving == Receiving::No
                 && socket.sending == Sending::No
+                && socket.hang_up != HangUp::Watched
                 && !socket.ready
         };
         if self.sockets.get(index).is_some_and(done) {

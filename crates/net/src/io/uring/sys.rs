@@ -6,7 +6,7 @@
 //! receive   the kernel picks one of the ring's BUFFERS_COUNT buffers; a completion turns it into a `Filled`,
 //!           which no other code can make or copy, and `take` gives it back to the kernel
 //! send      the `Outgoing` moves into the ring and comes back with the completion
-//! the rest  has no memory: accept and wake-ups are multishot operations on descriptors
+//! the rest  has no memory: accepts, wake-ups and hang-ups are operations on descriptors
 //! ```
 //!
 //! Dropping the ring first ends every operation, and leaks the memory of those that will not end. Descriptors
@@ -53,7 +53,8 @@ const ACCEPT: u64 = 0;
 const WAKE: u64 = 1;
 const RECEIVE: u64 = 2;
 const SEND: u64 = 3;
-const IGNORED: u64 = 4;
+const HANG_UP: u64 = 4;
+const IGNORED: u64 = 5;
 const KIND_SHIFT: u32 = 60;
 
 /// The owner of an operation: a slot in the caller's table, and the slot's generation.
@@ -102,6 +103,8 @@ pub enum Completion {
     Woken { more: bool },
     /// Bytes have arrived, `None` being the end of the stream; without `more`, receiving has ended.
     Received { token: Token, result: io::Result<Option<Filled>>, more: bool },
+    /// The watch of a socket has ended: the peer has closed its side or reset the connection, or it was cancelled.
+    HungUp { token: Token, is_reset: bool },
     /// A send has ended. `outgoing` counts what was sent, which after an error may be less than everything.
     Sent { token: Token, outgoing: Outgoing, error: Option<io::Error> },
 }
@@ -206,6 +209,13 @@ impl Ring {
         self.push(poll.build().user_data(WAKE << KIND_SHIFT))
     }
 
+    /// Reports once that the peer has hung up, whether or not its bytes were read.
+    pub(super) fn watch_hang_up(&mut self, socket: &impl AsFd, token: Token) -> io::Result<()> {
+        let events = u32::from(libc::POLLRDHUP.unsigned_abs());
+        let poll = opcode::PollAdd::new(Fd(socket.as_fd().as_raw_fd()), events);
+        self.push(poll.build().user_data(pack(HANG_UP, token)))
+    }
+
     /// Receives until the stream ends, buffers run out, or it is cancelled.
     pub fn receive(&mut self, socket: &impl AsFd, token: Token) -> io::Result<()> {
         let fd = Fd(socket.as_fd().as_raw_fd());
@@ -257,6 +267,11 @@ impl Ring {
     /// Ends a receive; its last completion marks the end.
     pub(super) fn cancel_receive(&mut self, token: Token) -> io::Result<()> {
         self.cancel(CancelBuilder::user_data(pack(RECEIVE, token)))
+    }
+
+    /// Ends the watch of a socket; its completion marks the end.
+    pub(super) fn cancel_hang_up(&mut self, token: Token) -> io::Result<()> {
+        self.cancel(CancelBuilder::user_data(pack(HANG_UP, token)))
     }
 
     /// Ends a send; its completion marks the end.
@@ -387,6 +402,10 @@ impl Ring {
                 Some(Completion::Accepted { result: stream.map_err(|_| error()), more })
             }
             WAKE => Some(Completion::Woken { more }),
+            HANG_UP => {
+                let is_reset = result.is_ok() && entry.result() & i32::from(libc::POLLERR) != 0;
+                Some(Completion::HungUp { token: unpack(data), is_reset })
+            }
             RECEIVE => {
                 let filled = cqueue::buffer_select(entry.flags()).map(BufferId).map(|buffer| Filled {
                     ring: self.id,

@@ -84,7 +84,7 @@ impl RingWire {
             Completion::Sent { error: Some(error), .. } => Err(error.into()),
             Completion::Sent { token, outgoing, error: None } => self.sent(token, outgoing, in_flight),
             // Never requested here.
-            Completion::Accepted { .. } | Completion::Woken { .. } => Ok(()),
+            Completion::Accepted { .. } | Completion::Woken { .. } | Completion::HungUp { .. } => Ok(()),
         }
     }
 
