@@ -74,6 +74,16 @@ tests:
             exp_annotations: {summary: "Partitions lack a replica. Check for full nodes and broken links."}
   - interval: 1m
     input_series:
+      - {series: 'hypercache_tunnels{job="hypercache",node="node-1"}', values: 0+0x9 1+0x60}
+    alert_rule_test:
+      - {alertname: HyperCachePathBroken, eval_time: 14m}
+      - alertname: HyperCachePathBroken
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache}
+            exp_annotations: {summary: "A node reaches another only through a third. Mend the network between them."}
+  - interval: 1m
+    input_series:
       - {series: 'hypercache_partitions_lost{job="hypercache",node="node-1"}', values: 0+0x9 3+0x60}
     alert_rule_test:
       - {alertname: HyperCachePartitionsLost, eval_time: 9m}

@@ -41,6 +41,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions lack a replica. Check for full nodes and broken links."
+      - alert: HyperCachePathBroken
+        expr: max by (namespace, job) (hypercache_tunnels) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node reaches another only through a third. Mend the network between them."
       - alert: HyperCacheTooFullToLoseANode
         expr: min by (namespace, job) (hypercache_cluster_fits_after_node_loss) == 0
         for: 15m

@@ -256,6 +256,11 @@ impl Control {
         settings::differing(&self.core.raft.map())
     }
 
+    /// The names of the members that this node cannot reach directly, each with that of the member in between.
+    pub fn tunnels(&self) -> BTreeMap<String, String> {
+        tunnel::by_name(&self.core)
+    }
+
     /// The names of the members whose disks are full.
     pub fn full_disks(&self) -> Vec<String> {
         let map = self.core.raft.map();

@@ -3,7 +3,7 @@
 //! The third node only copies bytes. The link within has its own handshake and encryption, so Raft, leases,
 //! replication and forwarding notice nothing but one reconnect. Each node decides for the links that it dials.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +53,13 @@ pub(super) async fn run(core: Arc<Core>) {
             });
         }
     }
+}
+
+/// The names of the nodes whose data links take a tunnel, each with that of the third node.
+pub(super) fn by_name(core: &Core) -> BTreeMap<String, String> {
+    let map = core.raft.map();
+    let tunnels = core.links.paths.data_tunnels().into_iter();
+    tunnels.map(|nodes| nodes.map(|it| core.name_of(&map, it)).into()).collect()
 }
 
 /// A data node that reaches `node`. A witness gets no data, not even to pass it on.

@@ -78,6 +78,10 @@ pub trait Admin: Send + Sync + 'static {
     fn raft_figures(&self) -> RaftFigures;
     /// State of gossip, for `/metrics`.
     fn gossip_figures(&self) -> GossipFigures;
+    /// How many members this node reaches only through a third one.
+    fn tunnel_count(&self) -> usize {
+        0
+    }
     /// Answers `GET /internal/link` and, if it is a peer's, takes the connection over after its upgrade.
     fn accept_link(&self, request: Request<Incoming>) -> Pending<'_, Response<Full<Bytes>>>;
 }

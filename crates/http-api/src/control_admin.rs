@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response};
 use serde::Serialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// The answer of `/api/cluster/status`.
 #[derive(Serialize)]
@@ -26,6 +27,8 @@ struct StatusAnswer {
     differing_settings: DifferingSettings,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     full_disks: Vec<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tunnels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<cluster::balance::Capacity>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,6 +53,7 @@ impl Admin for Control {
             feature_level_supported: FeatureLevel::LATEST,
             differing_settings: self.differing_settings(),
             full_disks: self.full_disks(),
+            tunnels: self.tunnels(),
             memory: self.capacity(),
             standby: source.map(
                 |it| json!({"source": it, "syncing": site.is_in_full_sync(), "error": site.error, "lag_ms": lag_ms, "stopped": site.stop.map(Stop::name)}),
@@ -129,6 +133,10 @@ impl Admin for Control {
             applied: raft.applied,
             voters: raft.voters.len() as u64,
         }
+    }
+
+    fn tunnel_count(&self) -> usize {
+        self.tunnels().len()
     }
 
     fn gossip_figures(&self) -> GossipFigures {

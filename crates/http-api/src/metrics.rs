@@ -47,6 +47,8 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_syncs(&mut text, &figures);
     write_raft(&mut text, &server.admin.raft_figures());
     write_gossip(&mut text, &server.admin.gossip_figures());
+    let help = "Members that this node reaches only through a third one.";
+    text.one("hypercache_tunnels", Kind::Gauge, help, server.admin.tunnel_count() as u64);
     write_http(&mut text, server);
     write_process(&mut text, &figures);
     respond::fresh("text/plain; version=0.0.4; charset=utf-8", text.finish())

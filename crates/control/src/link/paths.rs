@@ -66,6 +66,12 @@ impl Paths {
         });
     }
 
+    /// The nodes whose data links take a tunnel, each with the third node.
+    pub(crate) fn data_tunnels(&self) -> Vec<[NodeId; 2]> {
+        let tunnels = self.tunnels.borrow();
+        tunnels.iter().filter(|(_, it)| it.carries_data).map(|(node, it)| [*node, it.through.node]).collect()
+    }
+
     pub(crate) fn has_tunnel(&self, node: NodeId) -> bool {
         self.third_for(node, Kind::Control).is_some()
     }

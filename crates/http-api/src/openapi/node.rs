@@ -68,7 +68,7 @@ pub(crate) fn status() -> Value {
         "node": "string", "id": "string", "quorum": "boolean", "failure?": "string", "members": member_list(),
         "feature_level": "integer", "feature_level_supported": "integer", "differing_settings": "object",
         "set_aside?": array(&object(&json!({"node": "string", "path": "string"}))),
-        "full_disks?": "array", "followers?": "array", "backup_error?": "string",
+        "full_disks?": "array", "tunnels?": "object", "followers?": "array", "backup_error?": "string",
         "standby?": object(&json!({
             "source": "string", "syncing": "boolean", "error": ["string", "null"], "lag_ms": ["integer", "null"],
             "stopped": ["string", "null"],

@@ -88,6 +88,10 @@ fn render(status: &Value) -> String {
     for name in status["full_disks"].as_array().into_iter().flatten() {
         out += &format!("\nThe disk of {name} is full.\n");
     }
+    for (name, third) in status["tunnels"].as_object().into_iter().flatten() {
+        let third = third.as_str().unwrap_or_default();
+        out += &format!("\nThis node cannot reach {name} directly. Its links go through {third}.\n");
+    }
     out + &set_aside(status) + &memory(&status["memory"]) + &differing_settings(status)
 }
 
