@@ -31,8 +31,9 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 /// A tunnel ends once the direct path has worked so many times in a row, at this interval.
 const GOOD_CHECKS_MIN: u32 = 3;
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
-/// A tunnel is given up after so many unanswered probes in a row.
+/// A tunnel is given up after so many unanswered probes in a row, with this pause before each.
 const FAILED_PROBES_MAX: u32 = 2;
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// Longest time to begin the link within a tunnel.
 const OPENING_MAX: Duration = Duration::from_secs(2);
 const BUFFER_BYTES: usize = 32 * 1024;
@@ -89,15 +90,9 @@ async fn bypass(core: &Core, node: NodeId, through: Target) {
         core.events.warn(format!("{name} cannot be reached directly: links go through {third}"));
         core.links.paths.set_tunnel(node, Some(Tunnel { through, carries_data }));
         core.plane.drop_links(node);
-        let (mut good_checks, mut failed_probes) = (0, 0);
-        while good_checks < GOOD_CHECKS_MIN && failed_probes < FAILED_PROBES_MAX {
-            let (is_direct, is_answered, ()) = tokio::join!(
-                has_direct_path(core, node, DATA_PATIENCE),
-                answers(core, node),
-                sleep(CHECK_PERIOD)
-            );
-            good_checks = if is_direct { good_checks + 1 } else { 0 };
-            failed_probes = if is_answered { 0 } else { failed_probes + 1 };
+        tokio::select! {
+            () = until_mended(core, node) => {}
+            () = until_broken(core, node) => {}
         }
         core.events.info(format!("links to {name} no longer go through {third}"));
     }
@@ -105,6 +100,35 @@ async fn bypass(core: &Core, node: NodeId, through: Target) {
     core.peers.retain(|other| other != node);
     if carries_data {
         core.plane.drop_links(node);
+    }
+}
+
+/// Returns once the direct path works steadily.
+async fn until_mended(core: &Core, node: NodeId) {
+    let mut good_checks = 0;
+    while good_checks < GOOD_CHECKS_MIN {
+        let (is_direct, ()) = tokio::join!(has_direct_path(core, node, DATA_PATIENCE), sleep(CHECK_PERIOD));
+        good_checks = if is_direct { good_checks + 1 } else { 0 };
+    }
+}
+
+/// Returns once the tunnel has stopped working. If the direct path works by then, that is within a lease.
+async fn until_broken(core: &Core, node: NodeId) {
+    let mut failed_probes = 0;
+    while failed_probes < FAILED_PROBES_MAX {
+        sleep(PROBE_PAUSE).await;
+        let probe = answers(core, node);
+        tokio::pin!(probe);
+        let patience = CONTROL_PATIENCE + core.round_trip() * 2 * DIAL_ROUND_TRIPS;
+        let is_answered = match timeout(patience, &mut probe).await {
+            Ok(is_answered) => is_answered,
+            Err(_elapsed) => tokio::select! {
+                biased;
+                is_answered = &mut probe => is_answered,
+                true = has_direct_path(core, node, CONTROL_PATIENCE) => return,
+            },
+        };
+        failed_probes = if is_answered { 0 } else { failed_probes + 1 };
     }
 }
 

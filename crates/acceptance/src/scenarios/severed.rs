@@ -1,11 +1,13 @@
 //! Two nodes cannot reach each other, but the third reaches both. That is one failure, so their clients get no error.
 //!
-//! In every other round one of the two is the Raft leader. The cache is full, so it has no room for further replicas.
+//! In every other round one of the two is the Raft leader, and the break then moves to the other pair without it.
+//! The cache is full, so it has no room for further replicas.
 //! A client at each of the two increments keys that the other is primary of, and as many others.
 
 use harness::cluster::{Cluster, FORM_TIMEOUT, NodeAddress, Options};
 use harness::context::Context;
 use harness::histogram::middle_and_max;
+use harness::http_client::HttpClient;
 use harness::network::{Loss, Network, play_on_hosts};
 use harness::placement::keys_by_primary;
 use harness::report::Report;
@@ -58,9 +60,10 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
         let leader = cluster.nodes[0].status()?.leader.ok_or("there is no leader")?;
         let leader =
             cluster.nodes.iter().position(|node| node.address.name == leader).ok_or("a stranger leads")?;
-        let behind_leader = if round % 2 == 0 { 2 * random.below(2) as usize } else { 1 };
-        let one = (leader + behind_leader) % NODES;
-        pauses.extend(play_round(&cluster, network, [one, (one + 1) % NODES])?);
+        let one = (leader + 1 + random.below(2) as usize) % NODES;
+        let other = (0..NODES).find(|it| ![leader, one].contains(it)).expect("there are three");
+        let pairs = [[one, leader], [one, other]];
+        pauses.extend(play_round(&cluster, network, &pairs[round as usize % 2..])?);
     }
     let mut report = Report::default();
     let (p50, max) = middle_and_max(&pauses);
@@ -68,7 +71,11 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
     report.at_most("the same, max", max, PAUSE_LIMIT_S, "s");
     let logged = |text| cluster.nodes.iter().map(|node| Ok(node.logged(text)? as u64)).sum::<Result<u64>>();
     report.exactly("failovers", logged("is down")?, 0);
-    report.exactly("tunnels that have ended", logged("no longer go through")?, 2 * rounds);
+    report.exactly(
+        "tunnels that have ended",
+        logged("no longer go through")?,
+        2 * (rounds + rounds.div_ceil(2)),
+    );
     for victim in 0..NODES {
         report.at_most(
             "a node that gets no large packets is failed over after",
@@ -96,10 +103,10 @@ fn lose_large(cluster: &Cluster, network: &Network, victim: usize) -> Result<f64
     Ok(took.as_secs_f64())
 }
 
-/// Returns the longest pause at each end.
-fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<Vec<Duration>> {
+/// Separates one pair after the other. Returns the longest pause at each end of the first.
+fn play_round(cluster: &Cluster, network: &Network, pairs: &[[usize; 2]]) -> Result<Vec<Duration>> {
     let nodes = cluster.addresses();
-    let [one, other] = ends;
+    let [one, other] = pairs[0];
     let keys_of = |at: usize, primary: usize| {
         keys_by_primary(&nodes[at], &nodes[primary].name, KEYS)
             .map(|keys| [keys.there, keys.elsewhere].concat())
@@ -110,9 +117,15 @@ fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<
         let writers: Vec<_> =
             clients.iter().map(|(node, keys)| scope.spawn(move || write_until(end, node, keys))).collect();
         sleep(BEFORE);
-        let lost = [Loss { from: one, to: other, percent: 100 }, Loss { from: other, to: one, percent: 100 }];
-        network.lose(&lost)?;
-        sleep(CUT);
+        for &[one, other] in pairs {
+            network.lose(&[(one, other), (other, one)].map(|(from, to)| Loss { from, to, percent: 100 }))?;
+            sleep(CUT / pairs.len() as u32);
+            let metrics = HttpClient::new(nodes[one].http, CUT).request("GET", "/metrics", b"")?.body;
+            let expected = format!("hypercache_tunnels{{node=\"{}\"}} 1", nodes[one].name);
+            if !String::from_utf8(metrics)?.lines().any(|line| line == expected) {
+                return Err(format!("the metrics of {} show no tunnel", nodes[one].name).into());
+            }
+        }
         network.lose(&[])?;
         writers.into_iter().map(|writer| writer.join().expect("a writer does not panic")).collect()
     })
