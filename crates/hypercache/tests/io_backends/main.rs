@@ -193,20 +193,18 @@ fn abrupt_disconnects_do_not_affect_other_clients() {
 fn a_blocked_client_is_forgotten_if_it_has_reset_before_its_input_was_read() {
     on_each(2, Limits::default(), |server| {
         let mut steady = server.client();
-        let mut pipeline = Vec::new();
-        (0..30_000).for_each(|_| encode(&mut pipeline, &[b"SET", b"k", &[b'v'; 1_000]]));
-        for round in 0..=200 {
-            let is_choked = round == 200;
-            if is_choked {
-                steady.check(&[b"CLIENT", b"PAUSE", b"60000", b"WRITE"], b"+OK\r\n");
-            }
+        // The pause stops the reading of each client. Whether a reset is missed depends on how much is left then.
+        steady.check(&[b"CLIENT", b"PAUSE", b"60000", b"WRITE"], b"+OK\r\n");
+        let mut commands = Vec::new();
+        (0..100).for_each(|_| encode(&mut commands, &[b"SET", b"k", &[b'v'; 1_000]]));
+        for count in 10..40 {
             let mut client = server.client();
             socket2::SockRef::from(&client.stream).set_linger(Some(Duration::ZERO)).expect("a plain socket");
+            client.stream.set_write_timeout(Some(Duration::from_millis(50))).expect("a plain socket");
             client.send(&[b"BLPOP", b"list", b"0"]);
-            if is_choked {
-                client.stream.set_write_timeout(Some(Duration::from_millis(200))).expect("a plain socket");
-                assert!((0..5).any(|_| client.stream.write_all(&pipeline).is_err()), "reading stops");
-            }
+            let sent = (0..count).take_while(|_| client.stream.write_all(&commands).is_ok()).count();
+            assert!(sent > 0, "the server reads at first");
+            std::thread::sleep(Duration::from_millis(20));
         }
         steady.check(&[b"CLIENT", b"UNPAUSE"], b"+OK\r\n");
         wait_until_alone(&mut steady);
