@@ -45,7 +45,7 @@ struct Socket {
     place: Place,
     /// The peer will send no more.
     ended: bool,
-    /// The peer has reset the connection, so its unread bytes are not worth waiting for.
+    /// A client has reset the connection, so its unread bytes are not worth waiting for. A link's are.
     is_reset: bool,
     /// There may be more to read, but it has used up its turn or is under backpressure.
     again: bool,
@@ -226,7 +226,7 @@ impl Loop {
                     if event.is_error()
                         && let Some(socket) = self.sockets.get_mut(index)
                     {
-                        socket.is_reset = true;
+                        socket.is_reset = matches!(socket.place, Place::Client(_));
                     }
                     let is_choked = |socket: &Socket| self.core.is_choked(socket.place);
                     if closed || (event.is_readable() && self.sockets.get(index).is_some_and(is_choked)) {
