@@ -31,8 +31,9 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 /// A tunnel ends once the direct path has worked so many times in a row, at this interval.
 const GOOD_CHECKS_MIN: u32 = 3;
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
-/// A tunnel is given up after so many unanswered probes in a row, with this pause before each.
+/// A tunnel is given up after so many unanswered probes in a row.
 const FAILED_PROBES_MAX: u32 = 2;
+/// Pause before each probe of a tunnel.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// Longest time to begin the link within a tunnel.
 const OPENING_MAX: Duration = Duration::from_secs(2);
