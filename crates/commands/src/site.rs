@@ -62,6 +62,8 @@ pub struct Site {
     pub stop: Option<Stop>,
     /// The complete snapshot that a standby is loading.
     pub snapshot: Option<Snapshot>,
+    /// The node that is receiving a newer snapshot. It keeps the link, even if the node with `snapshot` returns.
+    pub receiver: Option<u64>,
     /// A promotion was refused because keys are missing, which allows `FAILOVER FORCE`. With `is_promoting`: it is forced.
     pub has_refused_promotion: bool,
     /// How often the cluster has been promoted.
@@ -209,6 +211,13 @@ impl Site {
     pub fn in_history(mut self, map_history: u64) -> Site {
         self.is_syncing |= self.whole_in.is_some_and(|it| it != map_history);
         self
+    }
+
+    /// The nodes that an unfinished load wants the link to run on, the first choice first.
+    pub fn loaders(&self) -> [Option<u64>; 2] {
+        let Some(snapshot) = &self.snapshot else { return [None; 2] };
+        // A promotion needs the complete file, and does not wait for a newer one.
+        [self.receiver.filter(|_| !self.is_promoting), Some(snapshot.node)]
     }
 
     /// Whether changes of the source arrive.

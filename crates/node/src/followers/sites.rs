@@ -108,13 +108,13 @@ impl Sites {
 
     /// Whether this is the node that follows the source and takes the scheduled backups.
     pub(crate) fn runs_site_tasks(&self) -> bool {
-        // The node that has a snapshot to load, or else the oldest process, which neither a join nor a move changes.
+        // A node that can end a load, or else the oldest process, which neither a join nor a move changes.
         let routing = self.node.routing();
-        let loader = routing.site.snapshot.as_ref().filter(|_| routing.lineage.is_some()).map(|it| it.node);
+        let loaders = if routing.lineage.is_some() { routing.site.loaders() } else { [None; 2] };
         let candidates = data_nodes(&routing.map).filter(|it| it.is_alive());
         self.knows_sites()
             && candidates
-                .min_by_key(|it| (Some(it.node.0) != loader, it.incarnation))
+                .min_by_key(|it| (loaders.map(|loader| loader != Some(it.node.0)), it.incarnation))
                 .is_some_and(|it| it.node == self.node.me())
     }
 

@@ -1,5 +1,6 @@
 //! Directed runs of two sites. Each shows one rule, and fails with the bug that is planted to break that rule.
 
+mod loads;
 mod promotion;
 mod without_lineage;
 

@@ -101,6 +101,7 @@ pub(super) async fn report(cx: &Context, error: &anyhow::Error) {
         if is_news(site) {
             (site.error, site.stop) = (Some(text_for(site)), stop);
         }
+        site.receiver = None;
         // The word to discard keys was not one to risk a load that cannot end.
         if stop == Some(Stop::Unfit) {
             site.consent = site.consent.min(Consent::Unrelated);
@@ -254,6 +255,7 @@ impl<'c> Link<'c> {
             // A divergence, or a promotion elsewhere, has to be remembered until the keys are replaced.
             site.stop.take_if(|it| matches!(it, Stop::SourceLoss | Stop::Unfit));
             site.error = site.error.take().filter(|_| site.stop.is_some()).or(Some(RECEIVING.to_owned()));
+            site.receiver = site.snapshot.is_some().then_some(cx.shared.me().0);
         })
         .await?;
         if planted("delete-the-keys-before-the-download") {
@@ -302,7 +304,7 @@ impl<'c> Link<'c> {
                 (site.snapshot, site.origin, site.generation) =
                     (Some(snapshot.clone()), origin, site.generation + 1);
                 (site.is_syncing, site.has_synced, site.error) = (true, true, Some(RECEIVING.to_owned()));
-                (site.stop, site.consent) = (None, Consent::None);
+                (site.stop, site.consent, site.receiver) = (None, Consent::None, None);
                 site.replacements += u64::from(descent != Descent::Descends);
             }
         };

@@ -1,5 +1,6 @@
 //! A source below feature level 9 has no lineage, as a Redis has none. The standby judges it by its number of keys.
 
+use super::loads::kill_the_loading_node;
 use super::*;
 
 fn linked_without_lineage() -> Outcome<Run> {
@@ -24,24 +25,9 @@ fn a_source_is_judged_by_the_keys_of_all_its_nodes() -> Outcome {
     await_size(&mut run)
 }
 
-/// The standby's node that is loading a snapshot dies, so that another takes over the link.
-fn kill_the_loading_node() -> Outcome<Run> {
-    let mut run = linked_without_lineage()?;
-    // Long enough for the other nodes to count as healthy.
-    run.work(2 * SECOND)?;
-    run.pair.network.load_bytes_per_step = 512;
-    overrun(&mut run, |run| fill(run, 0..1_000, 64))?;
-    run.until("all nodes know that a load has begun", |run| {
-        (0..NODES).all(|node| run.pair.shared(at(1, node)).is_some_and(|it| it.site().snapshot.is_some()))
-    })?;
-    run.inflict(Fault::Kill(run.runner(1).ok_or("no node loads")?));
-    run.pair.network.load_bytes_per_step = 1 << 16;
-    Ok(run)
-}
-
 #[test]
 fn a_load_that_breaks_off_begins_again_from_a_sound_source() -> Outcome {
-    let mut run = kill_the_loading_node()?;
+    let mut run = kill_the_loading_node(linked_without_lineage()?)?;
     run.until("the load ends", |run| !run.state(1).is_syncing || run.state(1).stop.is_some())?;
     require(run.state(1).stop.is_none(), "the standby needs no operator")?;
     run.heal(1)?;
@@ -50,7 +36,7 @@ fn a_load_that_breaks_off_begins_again_from_a_sound_source() -> Outcome {
 
 #[test]
 fn a_load_that_breaks_off_keeps_its_snapshot_if_the_source_has_lost_keys() -> Outcome {
-    let mut run = kill_the_loading_node()?;
+    let mut run = kill_the_loading_node(linked_without_lineage()?)?;
     let snapshot = run.state(1).snapshot.clone();
     run.ledger.think_time_max = None;
     run.kill_together(0, NODES);
