@@ -262,8 +262,9 @@ impl CacheLeases {
         }
         if self.is_empty() {
             self.tags.forget_all();
-            // What it has just forgotten is later than all that it has passed on.
             if self.has_older_tags && self.counters.keys.load(Relaxed) == 0 {
+                // A rollback may yet restore a token that only the node's invalidations void.
+                self.tags.forget_up_to(self.counters.sequence.load(Relaxed));
                 self.has_older_tags = false;
                 self.counters.tags().forget_all();
             }

@@ -100,3 +100,19 @@ fn a_restored_lease_misses_no_invalidation() {
     assert!(fills(&mut leases, 2, tokens[1], &[]));
     assert_eq!(leases.counters.figures().fills, 1);
 }
+
+#[test]
+fn a_restored_lease_misses_no_invalidation_of_the_node() {
+    let mut leases = CacheLeases::default();
+    let token = grant(&mut leases, 1);
+    leases.counters.invalidate_tags(0, &[7]);
+    leases.follow_node();
+    leases.begin_undo(None);
+    assert!(!fills(&mut leases, 1, token, &[7]));
+    let undo = leases.end_undo().expect("leases have changed");
+    leases.expire(NOW);
+    leases.roll_back(*undo);
+    assert!(!fills(&mut leases, 1, token, &[7]));
+    let later = grant(&mut leases, 1);
+    assert!(fills(&mut leases, 1, later, &[7]));
+}
