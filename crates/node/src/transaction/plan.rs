@@ -87,6 +87,10 @@ impl Answer {
     }
 }
 
+fn is_no_room(reply: &[u8]) -> bool {
+    reply.strip_prefix(b"-").is_some_and(|text| text.starts_with(commands::error::NO_ROOM.as_bytes()))
+}
+
 impl Planner<'_> {
     /// Adds the first operations of the command.
     pub(crate) fn begin(&mut self) -> Next {
@@ -161,7 +165,11 @@ impl Planner<'_> {
     /// Goes on with the results of the last round.
     pub(crate) fn resume(&mut self, plan: Plan) -> Next {
         match plan {
-            Plan::Copies(copies) => copies.resume(self),
+            Plan::Copies(copies) => {
+                let next = copies.resume(self);
+                self.rounds.lacks_room |= matches!(&next, Next::Done(Answer::Known(it)) if is_no_room(it));
+                next
+            }
             Plan::Each(each) => each.resume(self),
             Plan::Move(moved) => moved.resume(self),
         }

@@ -70,6 +70,8 @@ pub(crate) struct Rounds {
     pub(crate) commands_in_parts: u32,
     /// The memory of the values that they have staged.
     pub(crate) staged_bytes: u64,
+    /// A command has found no room for a value. The attempt is refused as a whole, since `OOM` says that nothing was written.
+    pub(crate) lacks_room: bool,
     id: TransactionId,
     queued_bytes: usize,
 }

@@ -198,6 +198,15 @@ fn a_result_that_cannot_fit_is_refused_before_anything_changes() {
             assert_eq!(code(&cluster.call(client, command)), "OOM", "{command}");
             assert_eq!(run(cluster, client, "DBSIZE|STRLEN large"), ["(3)", "(12000001)"], "{command}");
         }
+        for call in ["call", "pcall"] {
+            let script = format!("redis.call('del','small') return redis.{call}('copy','large','to')");
+            cluster.send_words(client, &[b"EVAL", script.as_bytes(), b"0"]);
+            assert_eq!(code(&cluster.wait(client)), "OOM", "{script}");
+            cluster.check(client, "DBSIZE", "(3)");
+        }
+        run(cluster, client, "MULTI|DEL small|BITOP NOT to large");
+        assert_eq!(code(&cluster.call(client, "EXEC")), "OOM");
+        cluster.check(client, "DBSIZE", "(3)");
         assert_eq!(run(cluster, client, "MULTI|RENAME large to|EXEC|STRLEN to")[3], "(12000001)");
     }
 }

@@ -158,6 +158,9 @@ impl TransactionRunner<'_> {
 
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let mut planned = self.plan_group(group, until);
+        if group.attempt.rounds.lacks_room {
+            return Turn::Retry(Refused::NoRoom);
+        }
         if planned.is_ok() && needs_completions(group) {
             if group.members.iter().any(|member| is_given_up(member, self.env)) {
                 return self.return_forwarded(group);
