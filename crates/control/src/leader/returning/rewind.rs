@@ -32,10 +32,13 @@ impl Returning {
             holders.iter().copied().filter(|node| !back.contains_key(node)).collect();
         let has_lost_nothing =
             |it: &Asker| it.positions.is_some() && it.log_end.is_none_or(|end| end.is_whole);
+        // A node that has just registered serves before its first renewal is heard, and can no longer go back.
+        let serves =
+            |node: &NodeId| is_heard(*node) || self.askers.get(node).is_some_and(|it| it.is_registering(now));
         if map.feature_level() < FeatureLevel::V0_2
             || holders.len() < 2
             || has_lost_nothing(asker)
-            || absent.iter().any(|node| is_heard(*node))
+            || absent.iter().any(serves)
         {
             return None;
         }

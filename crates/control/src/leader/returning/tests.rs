@@ -151,3 +151,29 @@ fn a_partition_that_an_old_directory_lacks_is_looked_for_elsewhere() {
 fn planted_bugs_are_caught() {
     assert!(fails_with("trust-the-shorter-log", the_newest_copy_wins_in_any_order));
 }
+
+#[test]
+fn nothing_goes_back_behind_a_node_that_has_just_registered() {
+    let mut outage = Outage::new();
+    let recovered = vec![(PARTITION, outage.map.assignments[0].born)];
+    let second = Member { incarnation: 2, recovered, ..member(TWO) };
+    assert!(!outage.ask(TWO, at(1, 5)));
+    let end = LogEnd {
+        sealed: 10,
+        settled: 0,
+        newest: 20,
+        is_whole: false,
+        last_transaction: 20,
+        has_kept_power: true,
+    };
+    outage.returning.note_log_end(TWO, Some(end));
+    outage.now = outage.now + LATE_START_MAX;
+    assert!(!outage.ask(TWO, at(1, 5)));
+    let verdict =
+        |outage: &mut Outage| outage.returning.await_rewind(&outage.map, &second, outage.now, |_| false);
+    assert!(matches!(verdict(&mut outage), Some(Admission::After(_))), "the first node is not back");
+    assert!(outage.ask(ONE, at(1, 5)));
+    // As if it had continued with another partition.
+    outage.map.assignments[0].in_sync = vec![ONE, TWO];
+    assert_eq!(verdict(&mut outage), None);
+}
