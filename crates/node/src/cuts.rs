@@ -246,6 +246,13 @@ impl Cuts {
         }
     }
 
+    /// Writes the last seal again behind a snapshot, which replaces the log that has it. False if that has to wait.
+    pub(crate) fn repeat_seal(&self) -> bool {
+        let mut progress = self.progress.lock();
+        let seal = progress.seal;
+        seal.cut == 0 || self.write_seal(&mut progress, seal).is_some()
+    }
+
     /// Before a clean stop: says in the log that it lacks nothing.
     pub(crate) fn end_seals(&self) {
         let mut progress = self.progress.lock();

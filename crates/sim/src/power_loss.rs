@@ -221,6 +221,28 @@ mod tests {
         passes(0..10);
     }
 
+    #[test]
+    fn a_node_that_saves_after_the_others_have_failed_still_reports_its_seal() {
+        let mut world = World::new(Setup {
+            is_persistent: true,
+            syncs_every_second: true,
+            takes_snapshots: true,
+            ..Setup::for_one_part(0, 3)
+        });
+        let clients = (0..CLIENTS).map(|_| Client::default()).collect();
+        let mut run = Run { world: &mut world, clients, outage: 0, recovered: Vec::new() };
+        run.world.allow_loss();
+        assert_eq!(run.heal(), Ok(()));
+        run.work(WORK_MAX);
+        (1..3).for_each(|node| run.world.end_process(node));
+        run.world.until(WINDOW, |_| false);
+        assert!(run.save().is_ok());
+        world.end_process(0);
+        world.start(0);
+        let end = world.machines[0].process.as_ref().and_then(|it| it.shared.log_end());
+        assert!(end.is_some_and(|it| !it.is_whole), "{end:?}");
+    }
+
     /// Many runs meet these bugs, so no seed has to be kept.
     #[test]
     fn a_wrong_recovery_is_found() {

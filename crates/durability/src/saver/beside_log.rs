@@ -70,6 +70,11 @@ impl BesideLog {
         // No recovery can go back beyond a snapshot.
         let (cut, deadline) = (saver.shared.sync_cut(), saver.now() + CLUSTER_SYNC_MAX);
         saver.await_cluster(&mut NodeLog, || saver.shared.is_cut_durable(cut) || saver.now() > deadline)?;
+        // A node that is cut off gets no further seal, and a log without one counts as having lost nothing.
+        while !saver.shared.repeat_seal() {
+            saver.check_can_continue()?;
+            saver.pause(saver.now() + super::CLUSTER_PERIOD);
+        }
         // The marks have to be on the disk before the manifest relies on them.
         self.sync()?;
         loop {

@@ -41,6 +41,11 @@ impl Shared {
         self.cuts.present()
     }
 
+    /// Writes the last seal again behind a snapshot, which replaces the log that has it. False if that has to wait.
+    pub fn repeat_seal(&self) -> bool {
+        self.cuts.repeat_seal()
+    }
+
     /// Before a clean stop: says in the log that it lacks nothing.
     pub fn end_seals(&self) {
         self.cuts.end_seals();
