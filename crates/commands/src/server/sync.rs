@@ -72,6 +72,8 @@ pub struct SyncOptions {
     pub wants_rest: bool,
     /// The history and the term that this connection was told by `site`. It is fed only while they hold.
     pub lineage: Option<(u64, u64)>,
+    /// It has greeted. Without a `lineage`, it was told that this cluster is too old to have one.
+    pub has_greeted: bool,
 }
 
 impl SyncOptions {
@@ -103,6 +105,7 @@ fn greet(ctx: &mut SessionCtx<'_>, greeting: &[u8], reply: &mut Reply<'_>) {
         return reply.error("NOPERM another site needs the permissions for PSYNC and ACL LIST");
     }
     let other = Greeting::decode(greeting).ok_or("ERR the greeting of the other site is malformed");
+    ctx.session.sync.has_greeted = true;
     match other.and_then(|it| ctx.host.meet(&it)) {
         Ok(own) => {
             ctx.session.sync.lineage = Some((own.lineage.timeline.history, own.lineage.term));

@@ -144,7 +144,7 @@ pub(crate) fn begin_feed(
         client: session.id,
         is_own: session.is_loader,
         options,
-        lineage: options.lineage.or(present_lineage(env)),
+        lineage: if options.has_greeted { options.lineage } else { present_lineage(env) },
         stage: if after.is_some() { Stage::Resuming } else { Stage::New },
         pull: first_pull(follower, after.unwrap_or_default()),
         is_asked: false,

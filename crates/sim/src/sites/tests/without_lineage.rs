@@ -47,3 +47,17 @@ fn a_load_that_breaks_off_keeps_its_snapshot_if_the_source_has_lost_keys() -> Ou
     require(stopped.snapshot == snapshot, "it keeps its snapshot")?;
     require(!run.within(5 * SECOND, |run| run.state(1).error != stopped.error)?, "it gives its reason once")
 }
+
+#[test]
+fn a_source_that_is_upgraded_during_the_handshake_is_greeted_again() -> Outcome {
+    let mut run = unstarted(Log::Off);
+    run.pair.sites[0].setup.has_previous_level = true;
+    (0..2).try_for_each(|site| run.heal(site))?;
+    let address = run.address_of(0);
+    run.pair.network.line.delay = SECOND / 10;
+    run.order(1, &format!("REPLICAOF {address}"))??;
+    run.until("the greeting is refused", |run| run.state(1).source_id.is_some())?;
+    require(run.pair.sites[0].finalize(0), "the upgrade ends")?;
+    run.until("the standby follows", |run| run.state(1).is_linked())?;
+    require(run.state(1).origin.is_some(), "it knows the timeline of its source")
+}
