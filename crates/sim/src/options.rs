@@ -30,7 +30,8 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
         is_persistent: has("log"),
         syncs_every_second: value("log") == "everysec",
         takes_snapshots: has("snapshots"),
-        waits_for_replicas: value("acks") == "insync",
+        // As in the server, a reply that waits for the disk waits for the whole commit.
+        waits_for_replicas: value("acks") == "insync" || value("log") == "always",
         copies: value("copies").parse().expect("a number"),
         workers: value("workers").parse().expect("a number"),
         distance: if has("distance") { Duration::from_millis(1) } else { plain.distance },
