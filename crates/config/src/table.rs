@@ -382,7 +382,7 @@ pub const DIRECTIVES: &[Directive] = &[
          process, and this node ignores what is set at others.").live(),
     Directive::new(Cluster, "acks", Kind::Enum(&["insync", "primary"]), "insync",
         "When a write is acknowledged: `insync` once every in-sync replica has it, `primary` at once, which may lose the \
-         last writes when a node fails."),
+         last writes when a node fails. Under `appendfsync always` both wait for the replicas."),
     Directive::new(Cluster, "min-replicas-to-write", Kind::Number { min: 0, max: I32_MAX }, "0",
         "Writes to a partition with fewer good in-sync replicas are refused with `NOREPLICAS`. 0 refuses none.").live().redis(),
     Directive::new(Cluster, "min-replicas-max-lag", Kind::Number { min: 0, max: I32_MAX }, "10",
