@@ -23,6 +23,7 @@ mod undo;
 mod whole;
 
 use crate::defrag::{Mover, Relocate};
+use crate::memory::allocation_bytes;
 use crate::prefetch::prefetch_lines;
 use crate::remains::{Remains, SlowToFree};
 use block::Block;
@@ -201,7 +202,9 @@ impl Stream {
     /// Heap bytes, with an estimate for the trees.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.block_bytes
+            + usize::from(self.added > 0) * root_of::<StreamId, Block>()
             + self.blocks.len() * share_of::<StreamId, Block>()
+            + usize::from(!self.groups.is_empty()) * root_of::<Box<[u8]>, Group>()
             + self.group_bytes
             + self.pending * PENDING_BYTES
             + self.producers.as_deref().map_or(0, Producers::memory_bytes)
@@ -384,7 +387,7 @@ impl Stream {
         match self.groups.get_mut(name) {
             Some(group) => group.set(last, read),
             None => {
-                self.group_bytes += share_of::<Box<[u8]>, Group>() + name.len();
+                self.group_bytes += bytes_of_group(name);
                 self.groups.insert(name.into(), Group::new(last, read));
             }
         }
@@ -393,7 +396,7 @@ impl Stream {
     fn take_group(&mut self, name: &[u8]) -> Option<Group> {
         let group = self.groups.remove(name)?;
         let consumer_bytes: usize = group.consumers().map(|(name, _)| bytes_of_consumer(name)).sum();
-        self.group_bytes -= share_of::<Box<[u8]>, Group>() + name.len() + consumer_bytes;
+        self.group_bytes -= bytes_of_group(name) + consumer_bytes;
         self.pending -= group.pending_len();
         Some(group)
     }
@@ -472,13 +475,30 @@ fn discard_group(group: Group, remains: &mut Vec<Remains>) {
     }
 }
 
+/// With the roots of the trees that its first read makes.
+fn bytes_of_group(name: &[u8]) -> usize {
+    share_of::<Box<[u8]>, Group>()
+        + name.len()
+        + root_of::<Box<[u8]>, Consumer>()
+        + root_of::<StreamId, Pending>()
+        + root_of::<(u64, u64), StreamId>()
+}
+
 fn bytes_of_consumer(name: &[u8]) -> usize {
-    share_of::<Box<[u8]>, Consumer>() + name.len() + SHARED_NAME_BYTES
+    share_of::<Box<[u8]>, Consumer>() + name.len() + SHARED_NAME_BYTES + root_of::<StreamId, ()>()
 }
 
 /// What an entry of a tree takes on average: nodes of the tree are two thirds full.
 const fn share_of<K, V>() -> usize {
     size_of::<(K, V)>() * 3 / 2
+}
+
+/// What the root of a tree takes beyond the share of its first entry. It stays when the tree is emptied.
+const fn root_of<K, V>() -> usize {
+    // As the standard library has them.
+    const NODE_ENTRIES: usize = 11;
+    const NODE_HEADER_BYTES: usize = 16;
+    allocation_bytes(NODE_HEADER_BYTES + NODE_ENTRIES * size_of::<(K, V)>()) - share_of::<K, V>()
 }
 
 impl Relocate for Stream {

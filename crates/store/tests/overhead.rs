@@ -1,9 +1,14 @@
-//! The bytes that a key takes beyond its name and value, in one of 256 partitions with a million keys in all.
+//! The bytes that a key takes, in one of 256 partitions with a million keys in all.
 #![cfg(not(miri))]
 
-use effect::Effect;
-use stdx::Wall;
+use effect::{Delivery, Effect, Elements, Items, Kind, StreamChange, StreamId};
+use std::alloc::System;
+use stdx::allocator::{Counting, own_place};
+use stdx::{Wall, heap};
 use store::Partition;
+
+#[global_allocator]
+static ALLOCATOR: Counting<System> = Counting::new(System);
 
 const KEYS: u64 = 1_000_000 / 256;
 const NOW: u64 = 1_800_000_000_000;
@@ -31,5 +36,51 @@ fn a_key_takes_few_bytes_at_every_size() {
         }
         let beyond = (partition.memory_bytes() + KEYS / 2) / KEYS - 16 - len as u64;
         assert!(beyond <= most, "{len} bytes, TTL {expires}: {beyond}");
+    }
+}
+
+/// Gives every key its value, and compares what the partition counts with what this thread has allocated.
+fn assert_counted(name: &str, write: impl Fn(&[u8], &mut dyn FnMut(Effect<'_>))) {
+    let allocated = || ALLOCATOR.bytes_of(own_place()) + heap::bytes_of(own_place());
+    let (mut partition, before) = (Partition::new(1), allocated());
+    for key in (0..KEYS).map(u64::to_le_bytes) {
+        write(&key, &mut |effect| assert!(partition.apply(&effect, partition.hash(&key), Wall(NOW))));
+    }
+    let share = partition.memory_bytes() as f64 / (allocated() - before) as f64;
+    assert!((0.95..1.05).contains(&share), "{name}: {share}");
+}
+
+#[test]
+fn small_collections_are_counted_as_they_are_allocated() {
+    for member in [&b"m"[..], &[b'm'; 100]] {
+        for (kind, words) in [
+            (Kind::Set, &[member][..]),
+            (Kind::Hash, &[member, member]),
+            (Kind::SortedSet, &[&1f64.to_le_bytes(), member]),
+        ] {
+            assert_counted(&format!("{kind:?} of {} bytes", member.len()), |key, apply| {
+                apply(Effect::PutElements { db: 0, key, kind, elements: Elements::words(words) });
+            });
+        }
+    }
+}
+
+#[test]
+fn small_streams_are_counted_with_the_roots_of_their_trees() {
+    let (id, group) = (StreamId { ms: 1, seq: 0 }, &b"group"[..]);
+    let (deliveries, ids) = ([Delivery { id, at: Wall(NOW), count: 1 }], [id]);
+    let append = StreamChange::Append { id, fields: Elements::words(&[b"field", b"value"]) };
+    let create = StreamChange::PutGroup { group, last: id, read: None };
+    let read = StreamChange::PutPending { group, consumer: b"consumer", deliveries: Items::new(&deliveries) };
+    let acknowledge = StreamChange::RemovePending { group, ids: Items::new(&ids) };
+    for (name, changes) in [
+        ("an entry", &[append][..]),
+        ("a pending entry", &[append, create, read]),
+        ("an acknowledged entry", &[append, create, read, acknowledge]),
+        ("an iid", &[append, StreamChange::PutIid { producer: b"producer", iid: b"iid", id }]),
+    ] {
+        assert_counted(name, |key, apply| {
+            changes.iter().for_each(|&change| apply(Effect::ChangeStream { db: 0, key, change }));
+        });
     }
 }

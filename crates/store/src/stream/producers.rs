@@ -4,7 +4,7 @@
 //! on their number; and by entry, for expiry and for the parts of a snapshot. Nothing here removes
 //! an iid of its own accord. Readers pass over those that have expired, until an effect removes them.
 
-use super::{SHARED_NAME_BYTES, share_of};
+use super::{SHARED_NAME_BYTES, root_of, share_of};
 use effect::{Idempotence, StreamChange, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,9 +13,14 @@ use stdx::Wall;
 
 type Name = Arc<[u8]>;
 
-/// What a producer takes besides its name and iids. Each of its three trees has a node of eleven places.
-const PRODUCER_BYTES: usize =
-    share_of::<Name, Producer>() + SHARED_NAME_BYTES + 3 * 11 * size_of::<(Name, StreamId)>();
+/// What a producer takes besides its name and iids.
+const PRODUCER_BYTES: usize = share_of::<Name, Producer>()
+    + SHARED_NAME_BYTES
+    + root_of::<Name, Recorded>()
+    + root_of::<StreamId, Name>()
+    + root_of::<u64, Name>();
+/// What the two trees of all producers take before their entries.
+const ROOTS_BYTES: usize = root_of::<Name, Producer>() + root_of::<StreamId, (Name, Name)>();
 /// What an iid takes besides its name.
 const IID_BYTES: usize = share_of::<Name, Recorded>()
     + share_of::<Name, StreamId>()
@@ -123,7 +128,7 @@ impl Producers {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Producers>() + self.bytes
+        size_of::<Producers>() + usize::from(!self.by_name.is_empty()) * ROOTS_BYTES + self.bytes
     }
 
     /// Applies a change, if it is one of producers.

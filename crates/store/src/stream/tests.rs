@@ -98,7 +98,7 @@ impl Stream {
         assert_eq!(self.pending, self.groups.values().map(Group::pending_len).sum::<usize>());
         let mut bytes = 0;
         for (name, group) in &self.groups {
-            bytes += share_of::<Box<[u8]>, Group>() + name.len();
+            bytes += bytes_of_group(name);
             let mut pending = 0;
             for (name, consumer) in group.consumers() {
                 bytes += bytes_of_consumer(name);
