@@ -5,7 +5,7 @@ pub(crate) mod defrag;
 mod maxmemory;
 mod peer;
 mod reclaim;
-mod replica_memory;
+pub(crate) mod replica_memory;
 pub(crate) mod store_memory;
 
 use self::maxmemory::registers_keys;

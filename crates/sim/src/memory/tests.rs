@@ -120,6 +120,23 @@ fn a_node_that_returns_to_grown_partitions_keeps_its_limit() {
 }
 
 #[test]
+fn a_copy_that_fits_only_compressed_is_taken_in_large_batches() {
+    stdx::planted::guards_against(&["judge-copies-uncompressed"], || {
+        for limit in (160..=256).step_by(16).map(|kilobytes| kilobytes * 1024) {
+            let setup = Setup { partitions: 2, copies: 3, ..Setup::of_seed(1, 3) };
+            let mut cluster = Limited::new(setup, &[NODE, NODE, limit], Policy::NoEviction);
+            cluster.world.setup.compression = stdx::stores::Compression::Auto;
+            cluster.start(3).unwrap();
+            cluster.write("SET k# @", 0..1_000);
+            cluster.world.end_process(2);
+            cluster.wait(COPY_DELAY);
+            cluster.start(3).unwrap();
+            assert!(cluster.peak_percent <= PEAK_PERCENT_MAX, "{}% of {limit}", cluster.peak_percent);
+        }
+    });
+}
+
+#[test]
 fn a_small_node_takes_its_share() {
     let mut cluster = started(&[NODE, NODE, NODE, NODE / 5], 3, "allkeys-lru");
     cluster.write("SET k# @", 0..2_600);

@@ -10,6 +10,7 @@
 
 use crate::base::Completion;
 use crate::base::{Cause, Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
+use crate::memory::worker::replica_memory::compress_between_parts;
 use crate::observation::worker::Tally;
 use crate::observation::worker::peer::REPORTED_NANOS_MIN;
 use crate::partition::{CachedGuard, HeldAnswer};
@@ -312,6 +313,10 @@ impl FastPath<'_> {
                     deferred.push(HeldAnswer { position, worker, link: key, partition, answer });
                 }
                 None => frame::encode_replication(&mut link.output, partition, &answer),
+            }
+            if was_syncing {
+                lock = CachedGuard::default();
+                compress_between_parts(self.env);
             }
         }
         drop(lock);
