@@ -12,11 +12,9 @@
 //! they run in link order; once it is not, all are refused. That leaves requests on several partitions that
 //! are refused because of one, and requests returned because they waited too long: a later request on their
 //! other partitions could still run. So every request carries its link's *era*: how many refusals the sender
-//! has received on it. The receiver remembers the partitions and the number of such a refusal, and refuses
-//! whatever touches them until the era shows that the sender has seen it.
-//!
-//! The upper bits of the era identify the request's client. A request
-//! that waits or is refused then affects only the later requests of the same client.
+//! has received on it. The upper bits of that field number the request's client. The receiver remembers the client
+//! and the number of a refusal, and refuses that client's requests until the era shows that the sender has seen it.
+//! A request that waits or is refused affects no other client.
 //!
 //! Long frames are sent in pieces, so that others can pass (`worker::peer::links::outbox`).
 

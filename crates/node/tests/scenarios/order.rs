@@ -211,6 +211,34 @@ fn a_request_routed_under_an_older_primary_epoch_is_refused() {
 }
 
 #[test]
+fn a_refusal_holds_back_its_own_client_and_no_other() {
+    // One worker, so that both clients share a link.
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    let mut keys = (0..).map(|number| format!("k{number}"));
+    let moved = keys.find(|key| cluster.primary_of(key) == 0 && cluster.replicas_of(key) == [2]).unwrap();
+    let is_apart = |key: &String| cluster.partition_of(key) != cluster.partition_of(&moved);
+    let kept = keys
+        .find(|key| cluster.primary_of(key) == 0 && cluster.replicas_of(key) == [2] && is_apart(key))
+        .unwrap();
+    let (refused, other, local) = (cluster.connect(1), cluster.connect(1), cluster.connect(0));
+    cluster.net.stall(1, 0, true);
+    cluster.send(refused, &format!("EXISTS {moved} {kept}"));
+    cluster.send(refused, &format!("APPEND {kept} a"));
+    cluster.run(Duration::from_millis(5));
+    cluster.send(other, &format!("APPEND {kept} b"));
+    cluster.run(Duration::from_millis(5));
+    cluster.change(&moved, PartitionOp::HandOver { to: id(2) });
+    cluster.run(Duration::from_millis(20));
+    // Their node does not learn of the refusal.
+    cluster.net.stall(0, 1, true);
+    cluster.net.stall(1, 0, false);
+    cluster.run(Duration::from_millis(20));
+    cluster.check(local, &format!("GET {kept}"), "\"b\"");
+    cluster.net.stall(0, 1, false);
+    assert_eq!([refused, refused, other].map(|client| text(&cluster.wait(client))), ["(1)", "(2)", "(1)"]);
+}
+
+#[test]
 fn a_read_that_was_lost_does_not_see_a_later_write_of_its_client() {
     let mut cluster = Cluster::settled(Setup::default());
     let mut keys = (0..).map(|number| format!("k{number}"));

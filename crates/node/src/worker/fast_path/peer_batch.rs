@@ -213,9 +213,10 @@ impl FastPath<'_> {
         // When memory is full, the general path refuses the requests that need it.
         let may_serve =
             may_serve && self.env.node.shortcuts.are_open() && self.enforcer.has_room(self.env, self.queues);
-        let link = self.peers.link_mut(link_id).filter(|link| {
-            may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
-        });
+        let link = self
+            .peers
+            .link_mut(link_id)
+            .filter(|link| may_serve && link.refused_clients.is_empty() && !link.is_congested());
         let Some(link) = link else { return 0 };
         let waits = |request: &SingleKeyRequest<'_>| link.waiting.has(frame::split_era(request.era).1);
         let first_waiting = if link.waiting.is_empty() { None } else { requests.iter().position(waits) };

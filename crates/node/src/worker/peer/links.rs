@@ -68,8 +68,6 @@ pub(crate) struct Link {
     pub(crate) era: u64,
     /// Refusals sent on it.
     pub(crate) refusals: u64,
-    /// Partitions of refused requests that a later request could overtake, with the refusal's number.
-    pub(crate) refused: HashMap<PartitionId, u64>,
     /// Clients whose requests were refused, with the refusal's number.
     pub(crate) refused_clients: HashMap<u32, u64>,
 
@@ -103,7 +101,6 @@ impl Link {
             scratch: Vec::new(),
             era: 0,
             refusals: 0,
-            refused: HashMap::new(),
             refused_clients: HashMap::new(),
             waiting: WaitingClients::default(),
 

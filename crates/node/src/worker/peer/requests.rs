@@ -128,57 +128,46 @@ impl PeerLinks {
         }
     }
 
+    /// Returns a request that was not executed, to be routed again.
+    pub(crate) fn refuse_request(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        id: u64,
+        client: u32,
+    ) {
+        self.refuse_client(link_id, client);
+        self.respond(env, queues, link_id, id, Status::Stale, &[]);
+    }
+
     /// Call before refusing a request: its client's later ones are refused too, until the sender knows.
-    pub(crate) fn refuse_client(&mut self, link_id: SlabId, client: u32) {
-        if let Some(link) = self.links.get_mut(link_id).filter(|_| client != 0) {
+    fn refuse_client(&mut self, link_id: SlabId, client: u32) {
+        if let Some(link) = self.links.get_mut(link_id) {
             link.refused_clients.insert(client, link.refusals + 1);
         }
     }
 
-    /// Whether a request would overtake one that was refused and whose sender does not know it yet.
+    /// Whether a request would overtake one of its client whose refusal the sender does not know yet.
     pub(crate) fn overtakes(&mut self, link_id: SlabId, routes: &DeferredRoutes) -> bool {
         let Some(link) = self.links.get_mut(link_id) else { return false };
         let is_unknown = |refusal: &u64| *refusal > routes.era;
         // A request that is deferred, or still arriving, may have been sent in an earlier era than this one.
         if link.waiting.is_empty() && !link.inbox.is_receiving() {
-            link.refused.retain(|_, refusal| is_unknown(refusal));
             link.refused_clients.retain(|_, refusal| is_unknown(refusal));
         }
         link.refused_clients.get(&routes.client).is_some_and(is_unknown)
-            || routes.routes.iter().any(|route| link.refused.get(&route.partition).is_some_and(is_unknown))
-    }
-
-    /// Call before refusing a request on these partitions if a later one could run before the sender knows.
-    pub(crate) fn remember_refusal(&mut self, link_id: SlabId, routes: &[Route]) {
-        if let Some(link) = self.links.get_mut(link_id) {
-            let refusal = link.refusals + 1;
-            link.refused.extend(routes.iter().map(|route| (route.partition, refusal)));
-        }
-    }
-
-    /// Refuses a request, and all later ones on these partitions until the sender knows.
-    pub(crate) fn refuse_for_link(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        link: SlabId,
-        id: u64,
-        routes: &[Route],
-        status: Status,
-    ) {
-        self.remember_refusal(link, routes);
-        self.respond(env, queues, link, id, status, &[]);
     }
 
     /// Returns a request that has become a transaction, and will not be executed after all.
     pub(crate) fn return_from_transaction(&mut self, env: &Env, queues: &mut Queues, reply_to: ReplyTo) {
         let Owner::Link(link_id) = reply_to.owner else { return };
-        self.refuse_client(link_id, self.client_in_transaction(reply_to));
+        let client = self.client_in_transaction(reply_to);
         if let Some(link) = self.links.get_mut(link_id) {
             link.reported_until.remove(&reply_to.slot);
             queues.should_retry |= link.waiting.answered(reply_to.slot);
         }
-        self.respond(env, queues, link_id, reply_to.slot, Status::Stale, &[]);
+        self.refuse_request(env, queues, link_id, reply_to.slot, client);
     }
 
     pub(crate) fn respond(

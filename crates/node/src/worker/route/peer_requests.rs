@@ -33,14 +33,7 @@ pub(crate) fn serve_request(
     worker.peers.batching.hurry();
     let message = match received {
         Received::Relay => {
-            return worker.peers.refuse_for_link(
-                &worker.env,
-                &mut worker.queues,
-                link_id,
-                id,
-                &routes.routes,
-                Status::Stale,
-            );
+            return worker.peers.refuse_request(&worker.env, &mut worker.queues, link_id, id, routes.client);
         }
         Received::Transaction(body) => {
             return worker.transaction_runner().take_remote_message(body, routes, reply_to);
@@ -199,7 +192,6 @@ fn run_for_peer(
 /// Answers an attempted request, now or after its commits; false if it could not run now.
 pub(super) fn answer_link(
     worker: &mut Worker,
-
     key: SlabId,
     id: u64,
     routes: &DeferredRoutes,
@@ -226,13 +218,7 @@ pub(super) fn answer_link(
                 link.reported_until.insert(id, env.now);
             }
         }
-        Err(Refusal::Stale) => {
-            if routes.routes.len() > 1 {
-                peers.remember_refusal(key, &routes.routes);
-            }
-            peers.refuse_client(key, routes.client);
-            peers.respond(env, queues, key, id, Status::Stale, &[]);
-        }
+        Err(Refusal::Stale) => peers.refuse_request(env, queues, key, id, routes.client),
         Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
             return false;
         }
@@ -274,15 +260,7 @@ pub(super) fn retry_for_link(
             crate::transaction::locks::locked_out(blocker),
         ),
         _ if is_over || worker.env.node.serving.is_cut_off() => {
-            worker.peers.refuse_client(link_id, routes.client);
-            worker.peers.refuse_for_link(
-                &worker.env,
-                &mut worker.queues,
-                link_id,
-                id,
-                &routes.routes,
-                Status::Stale,
-            );
+            worker.peers.refuse_request(&worker.env, &mut worker.queues, link_id, id, routes.client);
         }
         _ if try_message(worker, link_id, &routes, &deferred.message, deferred.reply_to) => {}
         _ => {
