@@ -13,6 +13,8 @@ const PIPELINES_MAX: usize = 1_000;
 const TOP_UP_PIPELINES_MAX: usize = 20;
 /// What a node may hold of its limit once the cluster is quiet.
 const PERCENT_MAX: u64 = 105;
+/// The index of a new copy is built after it, and may take a node a sixteenth above its limit (`docs/search.md`).
+const INDEXED_PERCENT_MAX: u64 = 107;
 
 impl World {
     /// Creates the store and the indexes, and writes until a node is full, or else the store.
@@ -66,8 +68,10 @@ impl World {
     /// A healthy cluster keeps its limits, and takes writes if it may evict any key.
     pub(crate) fn audit_memory(&mut self) -> Result<(), String> {
         let Some(policy) = self.setup.eviction else { return Ok(()) };
+        let has_index = self.setup.documents.is_some_and(|it| it.are_indexed);
+        let percent = if has_index { INDEXED_PERCENT_MAX } else { PERCENT_MAX };
         let is_within = |it: &Machine| {
-            it.process.iter().all(|process| 100 * process.shared.data_bytes() <= PERCENT_MAX * it.memory.0)
+            it.process.iter().all(|process| 100 * process.shared.data_bytes() <= percent * it.memory.0)
         };
         if !self.until(ANSWERS_WITHIN, |world| world.machines.iter().all(is_within)) {
             return Err(format!("a node stays above its limit: {}", state(self)));
