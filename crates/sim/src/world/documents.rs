@@ -69,14 +69,15 @@ impl World {
     pub(crate) fn audit_memory(&mut self) -> Result<(), String> {
         let Some(policy) = self.setup.eviction else { return Ok(()) };
         let has_index = self.setup.documents.is_some_and(|it| it.are_indexed);
-        let percent = if has_index { INDEXED_PERCENT_MAX } else { PERCENT_MAX };
+        let evicts_any = policy.name().starts_with("allkeys");
+        let percent = if has_index && !evicts_any { INDEXED_PERCENT_MAX } else { PERCENT_MAX };
         let is_within = |it: &Machine| {
             it.process.iter().all(|process| 100 * process.shared.data_bytes() <= percent * it.memory.0)
         };
         if !self.until(ANSWERS_WITHIN, |world| world.machines.iter().all(is_within)) {
             return Err(format!("a node stays above its limit: {}", state(self)));
         }
-        for node in (0..self.machines.len()).filter(|_| policy.name().starts_with("allkeys")) {
+        for node in (0..self.machines.len()).filter(|_| evicts_any) {
             let write = ["SET".to_owned(), format!("room{node}"), "v".repeat(1_000)];
             refuse_errors(&self.call_all(node, &[write.to_vec()], ANSWERS_WITHIN)?)?;
         }
