@@ -10,6 +10,9 @@ use tokio::time::timeout;
 
 /// A node counts as silent when its answer takes so much longer than two round trips.
 const SILENCE: Duration = Duration::from_millis(100);
+/// How often one late answer is reported. A report may come to nothing, as while a broken tunnel is still
+/// in use. An answer that is later still is slow work, which must not keep a search for tunnels going.
+const REPORTS_MAX: u32 = 20;
 
 /// The way to a node that cannot be reached directly.
 #[derive(Clone, Copy)]
@@ -30,7 +33,7 @@ pub(crate) struct Paths {
 }
 
 impl Paths {
-    /// Awaits an answer of `node`, which is reported as silent if that fails or is late.
+    /// Awaits an answer of `node`, which is reported as silent if that fails, and for as long as it is late.
     pub(crate) async fn watch<T, E>(
         &self,
         node: NodeId,
@@ -38,15 +41,17 @@ impl Paths {
     ) -> Result<T, E> {
         tokio::pin!(answer);
         let patience = SILENCE + *self.round_trip.lock() * 2;
-        let early = timeout(patience, &mut answer).await;
-        if !matches!(early, Ok(Ok(_))) {
-            self.silent.lock().insert(node);
-            self.has_silent.notify_one();
+        for _ in 0..REPORTS_MAX {
+            let outcome = timeout(patience, &mut answer).await;
+            if !matches!(outcome, Ok(Ok(_))) {
+                self.silent.lock().insert(node);
+                self.has_silent.notify_one();
+            }
+            if let Ok(result) = outcome {
+                return result;
+            }
         }
-        match early {
-            Ok(result) => result,
-            Err(_elapsed) => answer.await,
-        }
+        answer.await
     }
 
     pub(crate) async fn next_silent(&self) -> NodeId {
@@ -89,5 +94,21 @@ impl Paths {
     pub(super) async fn changed(&self, node: NodeId, kind: Kind, third: Option<Target>) {
         let mut changes = self.tunnels.subscribe();
         while self.third_for(node, kind) == third && changes.changed().await.is_ok() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_is_reported_again_while_its_answer_is_missing() {
+        let (paths, node) = (Paths::default(), NodeId(7));
+        let reports = async { [paths.next_silent().await, paths.next_silent().await] };
+        tokio::select! {
+            reports = reports => assert_eq!(reports, [node, node]),
+            _ = paths.watch(node, std::future::pending::<Result<(), ()>>()) => panic!("nothing answers"),
+            () = tokio::time::sleep(Duration::from_secs(20)) => panic!("reported once at most"),
+        }
     }
 }
