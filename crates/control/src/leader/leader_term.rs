@@ -23,6 +23,9 @@ const CONDEMN_AFTER: Duration = Duration::from_millis(350);
 /// A member that answers probes is still condemned after this long, or this many missed renewals.
 const STUBBORN_AFTER: Duration = Duration::from_secs(2);
 const STUBBORN_RENEWALS: u32 = 4;
+/// How long a leader that hears no member waits before it proposes their failure. It is likelier to be at
+/// fault than all of them, and its proposal would be committed when it has been replaced or the fault mended.
+const ALONE_PATIENCE: Duration = Duration::from_secs(3);
 /// Time between probes of one member.
 const PROBE_PERIOD: Duration = Duration::from_millis(100);
 /// A gap this long between steps means that this process stalled, so missing replies prove nothing.
@@ -98,6 +101,8 @@ pub(in super::super) struct LeaderTerm {
     given_up: Option<NodeId>,
     /// Failures that are proposed and whose outcome is not known.
     failing: BTreeSet<NodeId>,
+    /// Since when all other members, of two or more, have been silent.
+    alone_since: Option<Mono>,
     down_since: BTreeMap<NodeId, Mono>,
     drained_since: BTreeMap<NodeId, Mono>,
     /// The map for which there was nothing to plan.
@@ -138,6 +143,7 @@ impl LeaderTerm {
             stopping: Stopping::default(),
             given_up: None,
             failing: BTreeSet::new(),
+            alone_since: None,
             down_since: BTreeMap::new(),
             drained_since: BTreeMap::new(),
             planned: None,
@@ -392,13 +398,22 @@ impl LeaderTerm {
         }
     }
 
+    /// Whether several other members are up, and none is heard, nor a new process in its place.
+    fn is_alone(&self, map: &ClusterMap, me: NodeId, silent: &[NodeId], now: Mono) -> bool {
+        let mut others = map.members.values().filter(|member| member.is_alive() && member.node != me);
+        others.clone().count() > 1
+            && others.all(|other| silent.contains(&other.node) && !self.returning.has_successor(other, now))
+    }
+
     /// Proposes the failure of all members that have certainly stopped serving, in one command, so that two
     /// that share a partition do not each leave it to the other. The next command waits for its outcome.
     fn fail_over(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
-        if !self.failing.is_empty() || self.is_quorum_ending(map, now) {
+        let silent = self.silent_holders(map, me, now);
+        self.alone_since = self.is_alone(map, me, &silent, now).then(|| self.alone_since.unwrap_or(now));
+        let may_be_at_fault = self.alone_since.is_some_and(|since| now.since(since) < ALONE_PATIENCE);
+        if !self.failing.is_empty() || may_be_at_fault || self.is_quorum_ending(map, now) {
             return;
         }
-        let silent = self.silent_holders(map, me, now);
         let mut failed: Vec<&Member> = map.members.values().filter(|member| member.is_alive()).collect();
         failed.retain(|member| self.granter.safe_to_fail_over(member.node, now));
         loop {

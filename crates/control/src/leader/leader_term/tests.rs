@@ -5,6 +5,8 @@ use cluster::MapCommand;
 
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
+const THIRD: NodeId = NodeId(3);
+const FOURTH: NodeId = NodeId(4);
 const LEASE: Duration = Duration::from_millis(1_000);
 const RENEW: Duration = Duration::from_millis(250);
 const MARGIN: Duration = Duration::from_millis(150);
@@ -155,12 +157,14 @@ fn nothing_is_given_to_a_member_that_is_silent_too() {
     let mut map = map();
     let described = map.member(OTHER).expect("registered").clone();
     map.apply(&MapCommand::Register { member: Member { node: RESTARTED, ..described.clone() } });
+    map.apply(&MapCommand::Register { member: member(FOURTH) });
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, RESTARTED];
     map.assignments[0].learners.clear();
     let mut leader_term = leader_term();
     let step = |leader_term: &mut LeaderTerm, map: &ClusterMap, ms: u64| {
         let mut failed = Vec::new();
+        leader_term.granter.renew(FOURTH, 1, at(ms), at(ms), map).expect("alive");
         for action in leader_term.step(map, ME, at(ms)) {
             match action {
                 Action::Probe { node, asked, .. } => leader_term.probed(node, asked, node == RESTARTED),
@@ -220,21 +224,22 @@ fn a_replica_that_may_have_a_read_lease_is_left_to_its_primary() {
     assert_eq!(run(&mut leader_term, &map, (0, 600), true, true), []);
 }
 
-#[test]
-fn two_that_share_a_partition_fail_together() {
-    // One was killed, and the other is only cut off a little later: neither is given what the other has.
-    const CUT_OFF: NodeId = NodeId(3);
+/// The failures that a leader proposes in five seconds. Two members share the partition: [`OTHER`] never
+/// renews its lease, and [`THIRD`] does for half a second. A fourth member renews throughout if `is_heard`.
+fn failures_of_two(is_heard: bool) -> Vec<(u64, Vec<(NodeId, u64)>)> {
     let mut map = map();
-    let described = map.member(OTHER).expect("registered").clone();
-    map.apply(&MapCommand::Register { member: Member { node: CUT_OFF, ..described } });
+    map.apply(&MapCommand::Register { member: member(THIRD) });
+    if is_heard {
+        map.apply(&MapCommand::Register { member: member(FOURTH) });
+    }
     map.assignments[0].primary = Some(OTHER);
-    map.assignments[0].in_sync = vec![OTHER, CUT_OFF];
+    map.assignments[0].in_sync = vec![OTHER, THIRD];
     map.assignments[0].learners.clear();
     let mut leader_term = leader_term();
     let mut proposed = Vec::new();
-    for ms in (0..=4_000).step_by(25) {
-        if ms <= 500 {
-            leader_term.granter.renew(CUT_OFF, 1, at(ms), at(ms), &map).expect("alive");
+    for ms in (0..=5_000).step_by(25) {
+        for (node, _) in [(THIRD, ms <= 500), (FOURTH, is_heard)].into_iter().filter(|(_, renews)| *renews) {
+            leader_term.granter.renew(node, 1, at(ms), at(ms), &map).expect("alive");
         }
         for action in leader_term.step(&map, ME, at(ms)) {
             match action {
@@ -244,7 +249,19 @@ fn two_that_share_a_partition_fail_together() {
             }
         }
     }
-    assert_eq!(proposed, [(1_650, vec![(OTHER, 1), (CUT_OFF, 1)])]);
+    proposed
+}
+
+#[test]
+fn two_that_share_a_partition_fail_together() {
+    // One was killed, and the other is only cut off a little later: neither is given what the other has.
+    assert_eq!(failures_of_two(true), [(1_650, vec![(OTHER, 1), (THIRD, 1)])]);
+}
+
+#[test]
+fn a_leader_that_hears_nobody_first_suspects_itself() {
+    // The last member counts as silent from 900 ms on.
+    assert_eq!(failures_of_two(false), [(3_900, vec![(OTHER, 1), (THIRD, 1)])]);
 }
 
 #[test]
