@@ -12,7 +12,8 @@ fn no_write_is_lost_and_no_read_is_stale() {
     let (mut answered, mut crashes, mut replica_reads) = (0, 0, 0);
     let (mut figures, mut timed) = (workload::Figures::default(), [0; 3]);
     for seed in 0..SEEDS {
-        let report = run(Setup::of_seed(seed, NODES));
+        // Faults leave a run so few timed operations that one run in three is too small a sample.
+        let report = run(Setup { skews_clocks: true, ..Setup::of_seed(seed, NODES) });
         assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
         answered += report.answered;
         crashes += report.crashes;
