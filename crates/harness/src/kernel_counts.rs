@@ -1,22 +1,38 @@
-//! What the kernel counts of any server: wake-ups and system calls.
+//! What the kernel counts of any server: time on a processor, page faults, wake-ups and system calls.
 
 use crate::Result;
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 const EVENT: &str = "raw_syscalls:sys_enter";
 
 /// How often the present threads of a process have gone to sleep, and so had to be woken.
 pub fn wake_ups(pid: u32) -> Result<u64> {
+    sum_of_threads(pid, "status", |status| {
+        status.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))
+    })
+}
+
+/// How long they have run, to the nanosecond.
+pub fn run_time(pid: u32) -> Result<Duration> {
+    sum_of_threads(pid, "schedstat", |stat| stat.split(' ').next()).map(Duration::from_nanos)
+}
+
+/// Their minor page faults: field 10 of `stat` (proc(5)). The name before field 3 may hold spaces.
+pub fn page_faults(pid: u32) -> Result<u64> {
+    sum_of_threads(pid, "stat", |stat| stat.rsplit_once(')')?.1.split_whitespace().nth(7))
+}
+
+fn sum_of_threads(pid: u32, file: &str, number: fn(&str) -> Option<&str>) -> Result<u64> {
     let mut total = 0;
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let status = match fs::read_to_string(thread?.path().join("status")) {
+        let text = match fs::read_to_string(thread?.path().join(file)) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            status => status?,
+            text => text?,
         };
-        let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-        total += count.ok_or("the kernel counts no context switches")?.trim().parse::<u64>()?;
+        total += number(&text).ok_or(format!("a thread's {file} lacks a count"))?.trim().parse::<u64>()?;
     }
     Ok(total)
 }

@@ -29,6 +29,7 @@ pub mod processors;
 pub mod report;
 pub mod resp_client;
 pub mod servers;
+pub mod values;
 
 /// The error of any scenario or benchmark: a message for the user, never matched on.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

@@ -242,8 +242,10 @@ impl Running {
     }
 
     /// Starts a primary and a replica of Valkey or Redis on both processors, and waits until they are in sync.
-    pub fn with_replica(target: &Target) -> Result<[Running; 2]> {
-        let start = |flags: &[&str]| Running::start_with(target, BOTH_PROCESSORS, 1, &words(flags));
+    pub fn with_replica(target: &Target, common: &[&str]) -> Result<[Running; 2]> {
+        let start = |flags: &[&str]| {
+            Running::start_with(target, BOTH_PROCESSORS, 1, &words(&[common, flags].concat()))
+        };
         let primary = start(&["--repl-diskless-sync-delay", "0"])?;
         let replica = start(&["--replicaof", "127.0.0.1", &primary.address.port().to_string()])?;
         let mut client = RespClient::connect(primary.address, 2 * START_TIMEOUT)?;

@@ -5,13 +5,18 @@
 //! `docs/performance.md`, as soon as it ends, so one that fails loses no other.
 
 mod cluster;
+mod cluster_events;
 mod collections;
 mod distance;
 mod document;
 mod features;
+mod full;
+mod group;
 mod growth;
 mod hostile_lua;
 mod idle;
+mod in_part;
+mod large;
 mod memory;
 mod moving;
 mod pairs;
@@ -20,6 +25,8 @@ mod persistence;
 mod plot;
 mod readme;
 mod redis_benchmark;
+mod reference;
+mod rest;
 mod results;
 mod settings;
 mod shifting;

@@ -94,7 +94,7 @@ fn replicated_by_us(settings: &Settings, keys: u64) -> Result<f64> {
 }
 
 fn replicated_by_valkey(settings: &Settings, valkey: &Target, keys: u64) -> Result<f64> {
-    let [primary, _replica] = Running::with_replica(valkey)?;
+    let [primary, _replica] = Running::with_replica(valkey, &[])?;
     let generator = Generator { processors: BOTH_PROCESSORS, ..Generator::new(&settings.binary, &primary) };
     let mut arguments = replicated_sets(settings, keys);
     arguments.extend(words(&["--wait", "1"]));

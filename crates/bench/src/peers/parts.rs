@@ -2,8 +2,9 @@
 
 use super::results::Results;
 use super::{
-    Settings, cluster, collections, distance, features, growth, hostile_lua, idle, memory, moving, pairs,
-    persistence, redis_benchmark, shifting, strings, transactions, types,
+    Settings, cluster, cluster_events, collections, distance, features, full, growth, hostile_lua, idle,
+    in_part, large, memory, moving, pairs, persistence, redis_benchmark, rest, shifting, strings,
+    transactions, types,
 };
 use harness::Result;
 use harness::servers::Target;
@@ -42,6 +43,7 @@ impl Part {
 
 /// Timings come first: the kernel stays busy for a while after gigabytes are freed or written.
 pub(super) const PARTS: &[Part] = &[
+    Part::new("full", "a full cache of real values, with default settings", full::run).rows(full::rows),
     Part::new("strings", "GET, SET and MGET on one node", strings::run).memcached().rows(strings::rows),
     Part::new("types", "collections and scripts at pipeline 16", types::run).rows(types::rows),
     Part::new("features", "the cost of ACL checks and keyspace events", features::run),
@@ -53,6 +55,18 @@ pub(super) const PARTS: &[Part] = &[
     Part::new("save", "the slowest write during a save", persistence::save),
     Part::new("shifting", "resident memory while value sizes shift", shifting::run),
     Part::new("memory", "memory per key from 12 B to 64 KB", memory::sweep).memcached().rows(memory::rows),
+    Part::extra("more-full", "a full cache without compression, and at ten times the size", full::more)
+        .rows(full::more_rows),
+    Part::extra("full-latency", "latency of a full cache at a fixed rate", full::latency),
+    Part::extra("full-logged", "SET on a full cache with a log and an ACL user", full::logged),
+    Part::extra(
+        "in-part",
+        "commands on a part of a bitmap or hash, with and without compression",
+        in_part::run,
+    ),
+    Part::extra("large", "values of 50 to 500 KB", large::run),
+    Part::extra("cluster-events", "the cost of keyspace events on three nodes", cluster_events::run),
+    Part::extra("rest", "a full cache at rest, and 200 small stores", rest::run),
     Part::extra("more-strings", "pipeline 64, 1 KiB, zipf", strings::more)
         .memcached()
         .rows(strings::more_rows),

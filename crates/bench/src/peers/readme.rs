@@ -1,4 +1,4 @@
-//! The README's tables: one node beside the default cluster, and that cluster at a distance.
+//! The README's tables: a full cache, one node beside the default cluster, and that cluster at a distance.
 //!
 //! Their cells are copied from `docs/performance.md`, so each part can be measured alone and
 //! the two pages cannot disagree.
@@ -15,6 +15,9 @@ const DISTANCE_HEAD: &str =
 
 /// The README with the figures of `performance`, the text of `docs/performance.md`.
 pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
+    let full =
+        full_table(&rows(&performance[block(performance, "full")?])).ok_or("full lacks its first rows")?;
+    readme.replace_range(block(&readme, "full")?, &full);
     let strings = rows(&performance[block(performance, "strings")?]);
     let cluster = rows(&performance[block(performance, "cluster")?]);
     let mut table = format!("\n{HEAD}");
@@ -26,6 +29,22 @@ pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
     table += &distance_table(&rows(&performance[block(performance, "distance")?]));
     readme.replace_range(block(&readme, "summary")?, &(table + "\n"));
     Ok(readme)
+}
+
+/// The rows with default threads, which come first. Each of ours is followed by Valkey's.
+fn full_table(rows: &[Vec<&str>]) -> Option<String> {
+    const HEAD: &str =
+        "| full cache | CPU time per SET | per GET | keys held | misses |\n|---|--:|--:|--:|--:|\n";
+    const TITLES: [&str; 4] =
+        ["HyperCache, one node", "Valkey", "HyperCache, three nodes", "Valkey with a replica"];
+    let line = |(title, row): (&str, &Vec<&str>)| match row[..] {
+        [_, _, set, get, _, _, keys, misses, _] => {
+            Some(format!("| {title} | {set} us | {get} us | {keys} | {misses} |\n"))
+        }
+        _ => None,
+    };
+    let lines: String = TITLES.into_iter().zip(rows.get(2..6)?).map(line).collect::<Option<_>>()?;
+    Some(format!("\n{HEAD}{lines}\n"))
 }
 
 /// The rates at 1 ms, if they are measured. Rows of latencies have a cell less.

@@ -2,7 +2,7 @@
 //!
 //! A missed *limit* fails the run. A missed *target* is only printed in bold.
 
-use super::progress;
+use super::{BASELINE, OURS, progress};
 use std::fmt;
 
 /// What a figure is checked against.
@@ -58,6 +58,28 @@ impl Grid {
         let row: Vec<String> = std::iter::once(title.into()).chain(cells).collect();
         progress(&row.join(" | "));
         self.rows.push(row);
+    }
+
+    /// Adds a row for each server: its name, its figure, that over Valkey's, and the target for ours.
+    pub(super) fn push_ratios<'a>(
+        &mut self,
+        title: &str,
+        names: impl Iterator<Item = &'a str>,
+        figures: &[f64],
+        target: Bound,
+    ) {
+        for (place, (name, figure)) in names.zip(figures).enumerate() {
+            let ratio = figure / figures[BASELINE];
+            let (mut cell, mut goal) = (format!("{ratio:.2}x"), String::new());
+            if place == OURS {
+                target.mark(ratio, &mut cell);
+                goal = target.to_string();
+            }
+            self.push(
+                if place == OURS { title } else { "" },
+                [name.to_owned(), format!("{figure:.2}"), cell, goal],
+            );
+        }
     }
 
     /// Aligned, so that it can be read as it is.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const USAGE: &str = "\
 usage: compare peers [NAME]... [--all] [--short] [--rounds N] [--seconds S] [--peers NAME,..]
-                     [--binary PATH] [--print-only]
+                     [--binary PATH] [--beside PATH] [--print-only]
 
   --all          also the parts marked with +
   --short        few keys and turns, to see that it runs
@@ -16,6 +16,7 @@ usage: compare peers [NAME]... [--all] [--short] [--rounds N] [--seconds S] [--p
   --seconds S    the length of a turn (0.25)
   --peers        valkey, and any of redis and memcached (valkey,redis)
   --binary PATH  the server to measure, instead of a new build with the profile dist
+  --beside PATH  a further build, for the parts on a full cache, large and rest; implies --print-only
   --print-only   leave the docs alone; otherwise each whole default part rewrites its block
 
 A NAME is a part, one of its rows, or the beginning of several:
@@ -43,6 +44,8 @@ pub(super) fn usage() -> String {
 pub(super) struct Settings {
     /// The HyperCache program, which also is the load generator.
     pub(super) binary: PathBuf,
+    /// Another HyperCache program to compare it with.
+    pub(super) beside: Option<PathBuf>,
     /// The checkout.
     pub(super) root: PathBuf,
     pub(super) short: bool,
@@ -59,6 +62,7 @@ impl Settings {
         let root = harness::context::repository_root();
         let mut settings = Settings {
             binary: root.join("target/dist/hypercache"),
+            beside: None,
             root,
             short: false,
             rounds: ROUNDS,
@@ -80,6 +84,7 @@ impl Settings {
                     settings.turn = Duration::try_from_secs_f64(value()?.parse::<f64>()?.clamp(0.1, 600.0))?;
                 }
                 "--binary" => settings.binary = PathBuf::from(value()?),
+                "--beside" => (settings.beside, settings.print_only) = (Some(PathBuf::from(value()?)), true),
                 "--peers" => {
                     settings.peers = value()?.split(',').map(|it| it.trim().to_lowercase()).collect();
                 }

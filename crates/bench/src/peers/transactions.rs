@@ -85,7 +85,7 @@ struct Servers {
 }
 
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    let [primary, replica] = Running::with_replica(&targets[BASELINE])?;
+    let [primary, replica] = Running::with_replica(&targets[BASELINE], &[])?;
     let theirs = Servers { address: primary.address, pids: vec![primary.pid(), replica.pid()] };
     let cluster = Cluster::formed(&settings.binary, &Options::nodes(NODES))?;
     let pids = cluster.nodes.iter().map(|node| node.pid()).collect::<Result<_>>()?;

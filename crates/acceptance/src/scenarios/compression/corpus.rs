@@ -3,14 +3,15 @@
 use harness::Result;
 use harness::context::Context;
 use harness::resp_client::{Reply, RespClient, encode};
+use harness::values::{self, NAMES};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use stdx::Random;
 
-pub(super) const MISSING: &str = "there are no corpora in ../shared/values";
+pub(super) use harness::values::MISSING;
+
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
-const NAMES: [&str; 5] = ["api-objects", "advisories", "html-fragments", "table-rows", "web-log"];
 const PIPELINE: u64 = 500;
 
 /// Values that are repeated as often as needed.
@@ -21,22 +22,13 @@ pub(super) struct Corpus {
 
 impl Corpus {
     pub(super) fn all(context: &Context) -> Result<Option<Vec<Corpus>>> {
-        let dir = context.root.join("../shared/values");
-        let read = |name| -> Result<Corpus> {
-            let text = String::from_utf8(zstd::decode_all(std::fs::File::open(
-                dir.join(format!("{name}.jsonl.zst")),
-            )?)?)?;
-            let values = text.lines().map(|line| Ok(serde_json::from_str::<String>(line)?.into_bytes()));
-            Ok(Corpus { name, values: values.collect::<Result<_>>()? })
-        };
-        dir.is_dir().then(|| NAMES.into_iter().map(read).collect()).transpose()
+        let named = |all| NAMES.into_iter().zip(all).map(|(name, values)| Corpus { name, values }).collect();
+        Ok(values::all(&context.root)?.map(named))
     }
 
-    /// One of each in turn. Their keys do not tell them apart.
+    /// Their keys do not tell them apart.
     pub(super) fn mixed(all: &[Corpus]) -> Corpus {
-        let longest = all.iter().map(|it| it.values.len() as u64).max().unwrap_or(0);
-        let values = (0..longest).flat_map(|number| all.iter().map(move |it| it.value(number).to_vec()));
-        Corpus { name: "all five mixed", values: values.collect() }
+        Corpus { name: "all five mixed", values: values::mixed(all.iter().map(|it| &it.values)) }
     }
 
     pub(super) fn random() -> Corpus {
