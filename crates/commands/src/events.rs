@@ -4,10 +4,12 @@
 //! the event in the row ([`EventRule`]), then `del` if that removed the key. Some events have their own names
 //! whatever the command: setting a TTL, expiry, eviction, new keys.
 
+mod audience;
 mod before;
 mod fields;
 mod rule;
 
+pub use audience::{Audience, Audiences};
 pub use before::Before;
 pub use rule::EventRule;
 pub(crate) use rule::{adds, list_event};

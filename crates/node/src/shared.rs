@@ -13,7 +13,7 @@ pub(crate) mod proposer;
 pub(crate) mod senders;
 
 pub(crate) mod local_node;
-mod notifications;
+pub(crate) mod notifications;
 pub(crate) mod pipe;
 mod read_leases;
 pub(crate) mod remote_subscriptions;

@@ -82,6 +82,7 @@ use crate::followers::worker::feed::{Feeds, advance_feeds};
 use crate::memory::usage::LONG_TRANSACTION;
 use crate::memory::worker::LimitEnforcer;
 use crate::memory::worker::accesses::AccessPass;
+use crate::shared::notifications::follow_subscribers;
 use crate::shared::{Mail, Shared};
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::users::worker::refresh_users;
@@ -319,6 +320,7 @@ impl Worker {
             self.maintain_memory();
             if self.env.index == 0 {
                 self.env.shared.telemetry.time_out_hot_key_tracking(self.env.now);
+                follow_subscribers(&self.env.shared);
             }
             time_out_forwards(self);
             if self.env.routing.partitions() == 0 || self.env.is_configuring {

@@ -4,6 +4,7 @@
 //! worker encodes the message for its own subscribers, since only it knows their protocol versions.
 
 use crate::base::{Argv, SlabId};
+use commands::events::{Audience, Audiences};
 use commands::glob;
 use commands::session::ChannelKind;
 use parking_lot::{Mutex, RwLock};
@@ -73,6 +74,7 @@ pub(crate) struct Registry {
     channels: RwLock<Names>,
     patterns: RwLock<Names>,
     shards: RwLock<Names>,
+    audiences: Mutex<Audiences>,
     /// By worker: the messages for its subscribers. One lock for all gives them one order.
     undelivered: Mutex<Vec<Vec<Outgoing>>>,
 }
@@ -91,13 +93,17 @@ impl Registry {
         let subscribers = names.entry(name.into()).or_default();
         if !subscribers.contains(&who) {
             subscribers.push(who);
+            self.audiences.lock().count(kind, name, true);
         }
     }
 
     pub(crate) fn unsubscribe(&self, kind: ChannelKind, name: &[u8], who: Subscriber) {
         let mut names = self.names(kind).write();
-        if let Some(subscribers) = names.get_mut(name) {
-            subscribers.retain(|other| *other != who);
+        if let Some(subscribers) = names.get_mut(name)
+            && let Some(at) = subscribers.iter().position(|other| *other == who)
+        {
+            subscribers.remove(at);
+            self.audiences.lock().count(kind, name, false);
             if subscribers.is_empty() {
                 names.remove(name);
             }
@@ -158,16 +164,18 @@ impl Registry {
         [&self.channels, &self.patterns, &self.shards].into_iter().flat_map(of).collect()
     }
 
-    /// The subscribers of channels that begin with one of these prefixes, and of patterns that may match one.
-    pub(crate) fn subscribers_under(&self, prefixes: &[&[u8]]) -> Vec<Subscriber> {
+    /// The keyspace events that the subscribers can hear.
+    pub(crate) fn audience(&self) -> Audience {
+        self.audiences.lock().widest()
+    }
+
+    /// The subscribers that can hear any.
+    pub(crate) fn subscribers_of_events(&self) -> Vec<Subscriber> {
         let mut all = Vec::new();
-        for (name, subscribers) in self.channels.read().iter() {
-            all.extend(subscribers.iter().filter(|_| prefixes.iter().any(|prefix| name.starts_with(prefix))));
-        }
-        for (pattern, subscribers) in self.patterns.read().iter() {
-            let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
-            let may_match = |prefix: &&[u8]| literal.starts_with(prefix) || prefix.starts_with(literal);
-            all.extend(subscribers.iter().filter(|_| prefixes.iter().any(may_match)));
+        for kind in [ChannelKind::Channel, ChannelKind::Pattern] {
+            for (name, subscribers) in self.names(kind).read().iter() {
+                all.extend(subscribers.iter().filter(|_| Audience::of(kind, name) != Audience::Nobody));
+            }
         }
         all
     }

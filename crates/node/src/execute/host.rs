@@ -7,6 +7,7 @@ use crate::observation::totals::Totals;
 use crate::partition::mutexes::LockedStates;
 use crate::partition::{Role, State};
 use crate::shared::clients::pause::PauseScope;
+use crate::shared::notifications::follow_subscribers;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
 use crate::transaction::multi::is_publish;
@@ -14,6 +15,7 @@ use crate::wire::query::{CommandQuery, SubscriptionChange};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::dialect::Dialect;
+use commands::events::Audience;
 use commands::host::{
     ClientInfo, ClusterView, CommandLog, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause,
     Restore, RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
@@ -369,6 +371,9 @@ impl Host for NodeHost<'_> {
     fn subscribe(&mut self, _session: u64, kind: ChannelKind, name: &[u8]) {
         if let Some(who) = self.subscriber() {
             self.shared.registry.subscribe(kind, name, who);
+            if Audience::of(kind, name) != Audience::Nobody {
+                follow_subscribers(self.shared);
+            }
             self.note_subscription(kind, true, name);
         }
     }

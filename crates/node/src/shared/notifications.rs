@@ -1,19 +1,49 @@
-//! Keyspace events that wait to be published.
+//! Which keyspace events are raised, and those that wait to be published.
+//!
+//! Events take writes off their shortcuts and put them in order. So they are raised only while some client in the
+//! cluster can hear them. A subscription is confirmed once every node knows of it.
 
-use commands::events::{Event, Events};
+use crate::shared::Shared;
+use crate::shared::local_node::LocalNode;
+use crate::shared::shortcuts::Reason;
+use commands::events::{Audience, Event, Events};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The keyspace events of all workers.
 #[derive(Default)]
 pub(crate) struct KeyspaceEvents {
-    /// Which keyspace events are enabled, and those not published yet. An event is recorded under the lock
+    /// Which keyspace events are enabled and can be heard, and those not published yet. An event is recorded under the lock
     /// under which its key changed.
     enabled: AtomicU32,
     pub(crate) unpublished: Mutex<Vec<Event>>,
     /// When the enabled events were configured, in wall-clock microseconds of the node that got the CONFIG
     /// SET. Locked while they change.
     pub(crate) configured_at: Mutex<u64>,
+    /// `None` until it is known. Locked while the enabled events are derived.
+    pub(super) audience: Mutex<Option<Audience>>,
+}
+
+/// Brings the enabled events up to date. Call at once when the audience may have grown, and otherwise now and then.
+pub(crate) fn follow_subscribers(shared: &Shared) {
+    let node = &shared.node;
+    let mut audience = node.events.audience.lock();
+    let remote = shared.remote_subscriptions.read().audience(&node.map(), node.me(), node.clock.mono());
+    let now = remote.max(shared.registry.audience());
+    if audience.replace(now) != Some(now) {
+        enable_events(node, now.among(node.limits().events));
+    }
+}
+
+/// Changes which events are published. The audience must be locked.
+pub(super) fn enable_events(node: &LocalNode, events: Events) {
+    // Shortcuts raise no events, so they close first.
+    node.shortcuts.set(Reason::KeyMissEvents, events.tells_misses());
+    node.shortcuts.set(Reason::WriteEvents, events.tells_commands());
+    node.events.enabled.store(events.bits(), Ordering::Relaxed);
+    if !events.is_on() {
+        node.events.unpublished.lock().clear();
+    }
 }
 
 impl KeyspaceEvents {
@@ -21,14 +51,6 @@ impl KeyspaceEvents {
     #[inline]
     pub(crate) fn enabled(&self) -> Events {
         Events::from_bits(self.enabled.load(Ordering::Relaxed))
-    }
-
-    /// Changes which events are published.
-    pub(super) fn enable(&self, events: Events) {
-        self.enabled.store(events.bits(), Ordering::Relaxed);
-        if !events.is_on() {
-            self.unpublished.lock().clear();
-        }
     }
 
     /// Queues events for publishing. Their partitions must be locked, to keep the order of changes.

@@ -6,11 +6,17 @@
 
 use crate::base::SlabId;
 use crate::base::channels::AtRisk;
+use cluster::ClusterMap;
+use commands::events::{Audience, Audiences};
 use commands::glob;
 use commands::session::ChannelKind;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use stdx::NodeId;
+use std::time::Duration;
+use stdx::{Mono, NodeId};
+
+/// For so long after a worker has begun to tell its subscriptions, more may come, also from the other workers of its node.
+const TELLING_MAX: Duration = Duration::from_secs(1);
 
 /// An inbound link: its worker here, and its key there.
 type Link = (u16, SlabId);
@@ -53,6 +59,10 @@ impl Counts {
 pub(crate) struct RemoteSubscriptions {
     by_link: HashMap<Link, (Sender, Counts)>,
     total: Counts,
+    audiences: Audiences,
+    /// The workers that have ever told theirs, each with the incarnation of its node.
+    senders: BTreeMap<Sender, u64>,
+    telling_until: Mono,
     /// What each worker, of a node in some incarnation, has yet to deliver (`worker::peer::messages_at_risk`).
     /// This outlasts its link.
     pub(crate) at_risk: BTreeMap<(Sender, u64), AtRisk>,
@@ -60,7 +70,10 @@ pub(crate) struct RemoteSubscriptions {
 
 impl RemoteSubscriptions {
     /// A worker starts over on a new link. This node may not have noticed yet that its last one is broken.
-    pub(crate) fn begin(&mut self, link: Link, sender: Sender) {
+    pub(crate) fn begin(&mut self, link: Link, sender: Sender, incarnation: u64, now: Mono) {
+        self.senders.retain(|other, of| other.0 != sender.0 || *of == incarnation);
+        self.senders.insert(sender, incarnation);
+        self.telling_until = now + TELLING_MAX;
         if let Some(old) = self.by_link.iter().find_map(|(link, it)| (it.0 == sender).then_some(*link)) {
             self.forget(old);
         }
@@ -70,9 +83,10 @@ impl RemoteSubscriptions {
     /// Drops what came on a link.
     pub(crate) fn forget(&mut self, link: Link) {
         let Some((_, counts)) = self.by_link.remove(&link) else { return };
-        for (kind, names) in counts.0.iter().enumerate() {
-            for (name, count) in names {
-                self.total.subtract(kind, name, *count);
+        for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
+            for (name, count) in &counts.0[kind as usize] {
+                self.total.subtract(kind as usize, name, *count);
+                (0..*count).for_each(|_| self.audiences.count(kind, name, false));
             }
         }
     }
@@ -86,7 +100,21 @@ impl RemoteSubscriptions {
             self.total.add(kind as usize, &name);
         } else if counts.subtract(kind as usize, name, 1) {
             self.total.subtract(kind as usize, name, 1);
+        } else {
+            return;
         }
+        self.audiences.count(kind, name, has_begun);
+    }
+
+    /// The keyspace events that they can hear. A live worker whose subscriptions are unknown may want any: it has to
+    /// learn that its clients have missed some.
+    pub(crate) fn audience(&self, map: &ClusterMap, me: NodeId, now: Mono) -> Audience {
+        let mut links: BTreeMap<NodeId, usize> = BTreeMap::new();
+        self.by_link.values().for_each(|((node, _), _)| *links.entry(*node).or_default() += 1);
+        let is_known =
+            |node| links.get(&node) == Some(&self.senders.range((node, 0)..=(node, u16::MAX)).count());
+        let are_known = now >= self.telling_until && map.partners_of(me).all(|member| is_known(member.node));
+        if are_known { self.audiences.widest() } else { Audience::All }
     }
 
     pub(crate) fn count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
@@ -118,7 +146,7 @@ mod tests {
         let [old, new] = [1, 2].map(|index| (0, SlabId { index, generation: 0 }));
         let mut all = RemoteSubscriptions::default();
         for link in [old, new] {
-            all.begin(link, (NodeId(7), 0));
+            all.begin(link, (NodeId(7), 0), 1, Mono(0));
             all.change(link, ChannelKind::Channel, true, b"news");
         }
         all.change(old, ChannelKind::Channel, true, b"news");

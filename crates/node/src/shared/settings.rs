@@ -14,6 +14,7 @@ use crate::users::default_user::{self, PasswordChange};
 use crate::users::password::{self, PASSWORD};
 use cluster::map::{REPLICATION_FACTOR, Setting};
 use cluster::{ClusterMap, ClusterSettings, MapCommand};
+use commands::events::Audience;
 use commands::host::ConfigError;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -199,10 +200,13 @@ impl Settings {
     /// published and whether shortcuts are open.
     pub(crate) fn reload_limits(&self) -> Limits {
         let _deriving = self.deriving.lock();
+        let audience = self.node.events.audience.lock();
         let limits = self.node.limits();
-        // Shortcuts raise no events, so they close first.
         self.node.shortcuts.follow(&limits, &self.node.map());
-        self.node.events.enable(limits.events);
+        super::notifications::enable_events(
+            &self.node,
+            audience.unwrap_or(Audience::All).among(limits.events),
+        );
         limits
     }
 

@@ -111,8 +111,6 @@ impl Shortcuts {
         let logs_brief = (0..BATCH_TIME_US).contains(&limits.slowlog_slower_than_us);
         let logs_small = limits.large_request_bytes.min(limits.large_reply_bytes) <= BATCHED_BYTES_MAX;
         self.set(Reason::CommandLog, logs_brief || logs_small);
-        self.set(Reason::KeyMissEvents, limits.events.tells_misses());
-        self.set(Reason::WriteEvents, limits.events.tells_commands());
     }
 }
 

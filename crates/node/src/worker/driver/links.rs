@@ -3,6 +3,7 @@
 use crate::base::{Counter, Delivery, KeyLocation, ReleasedBy, ReplyTo, SlabId};
 use crate::cuts;
 use crate::shared::Reservation;
+use crate::shared::notifications::follow_subscribers;
 use crate::wire::{Frame, RESPONSE_HEADER_BYTES, Received, SingleKeyRequest, Status, changes, frame};
 use crate::worker::Worker;
 use crate::worker::commit::attach_peers;
@@ -197,6 +198,7 @@ impl Worker {
         let Some(link) = self.peers.links.remove(link_id) else { return };
         self.env.shared.listeners.listen(&self.env.node, listener(&self.env, Some(link_id)), false);
         self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
+        follow_subscribers(&self.env.shared);
         self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);

@@ -16,9 +16,6 @@ use crate::worker::peer::PeerLinks;
 use crate::worker::peer::missed_messages::{disconnect_subscribers, disconnect_subscribers_of};
 use stdx::NodeId;
 
-/// How the channels of keyspace events begin.
-const EVENT_PREFIXES: [&[u8]; 2] = [b"__key", b"__subkey"];
-
 /// What a worker tells the other nodes.
 #[derive(Default)]
 pub(crate) struct Announcements {
@@ -58,7 +55,7 @@ pub(crate) fn report_lost_events(env: &Env, before: &Routing) {
     let primaries = before.map.iter().filter_map(|(_, assignment)| before.map.member(assignment.primary?));
     let mut others = primaries.filter(|member| member.is_alive() && member.node != env.routing.me);
     if others.any(|member| has_failed(&env.routing, member.node, member.incarnation)) {
-        disconnect_subscribers(env, env.shared.registry.subscribers_under(&EVENT_PREFIXES));
+        disconnect_subscribers(env, env.shared.registry.subscribers_of_events());
     }
 }
 

@@ -2,11 +2,13 @@
 
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo};
 use crate::shared::Mail;
+use crate::shared::notifications::follow_subscribers;
 use crate::wire::query::{Query, SubscriptionChange};
 use crate::worker::Worker;
 use crate::worker::execute::watch::renew_watches;
 use crate::worker::route::outcome::deliver_gated;
 use commands::acl::User;
+use commands::events::Audience;
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Run};
 use protocol::{Reply, Version};
@@ -92,7 +94,9 @@ fn note_on_link(worker: &mut Worker, query: &Query, reply_to: ReplyTo) {
     let mut subscriptions = worker.env.shared.remote_subscriptions.write();
     match query {
         Query::Monitored(is_monitored) => link.is_monitored = *is_monitored,
-        Query::Subscriber { worker: index } => subscriptions.begin(place, (link.peer.node, *index)),
+        Query::Subscriber { worker: index } => {
+            subscriptions.begin(place, (link.peer.node, *index), link.peer.incarnation, worker.env.now);
+        }
         Query::Subscriptions(changes) => {
             for SubscriptionChange { kind, has_begun, name } in changes {
                 subscriptions.change(place, *kind, *has_begun, name);
@@ -108,6 +112,11 @@ fn note_on_link(worker: &mut Worker, query: &Query, reply_to: ReplyTo) {
             }
         }
         _ => unreachable!("other queries are not about their sender"),
+    }
+    drop(subscriptions);
+    let is_of_events = |it: &SubscriptionChange| Audience::of(it.kind, &it.name) != Audience::Nobody;
+    if matches!(query, Query::Subscriptions(changes) if changes.iter().any(is_of_events)) {
+        follow_subscribers(&worker.env.shared);
     }
 }
 

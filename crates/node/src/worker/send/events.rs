@@ -1,6 +1,6 @@
 //! Keyspace events: from a key's primary to the subscribers on every node, at most once, in order per key.
 //!
-//! While command events are on, every write takes the general path, and its effects are always encoded. One
+//! While a client can hear command events, every write takes the general path, and its effects are always encoded. One
 //! worker per node publishes all events, to keep them in order: those of a turn go to each node in one
 //! request. Messages from scripts are sent the same way, but by the worker that ran the script.
 
@@ -56,7 +56,7 @@ impl Sender<'_> {
 
     /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
-        let events = self.env.node.events.enabled();
+        let events = self.env.node.platform.limits().events;
         if events.is_on() {
             let notice = Notice::EventsWanted { letters: events.letters().into_bytes(), set_at: None };
             self.tell(link, Message::Notice(notice));
