@@ -3,19 +3,27 @@
 //! It is private to each copy: no effect, digest or file has a compressed byte. This module has what the
 //! partitions of a node share, and knows no records; `database::compression` applies it to them.
 
+mod compressor;
+pub(crate) mod dictionary;
 mod family;
 pub(crate) mod frame;
+mod lz4;
+mod pending;
 mod trainer;
-pub(crate) mod zstd;
+mod zstd;
 
-pub(crate) use self::family::FamilyIds;
-pub use self::family::{Compressor, StoreCompressor};
+pub use self::compressor::{Compressor, Reuse, StoreCompressor, Writes};
+pub use self::dictionary::{Codec, codec_bytes};
+pub(crate) use self::family::Families;
+pub use self::pending::{Pending, ValueId};
 pub(crate) use self::trainer::SampledValue;
 pub use self::trainer::{Sample, Samples, Survey, Trainer};
 
-/// Longer strings stay plain: compressing one would hold a worker for about a millisecond.
-pub(crate) const STRING_BYTES_MAX: usize = 128 * 1024;
-/// The same for hashes and JSON documents, which are also taken apart and rebuilt.
+/// Longer strings stay plain: reading one would hold a worker for about a millisecond.
+pub(crate) const STRING_BYTES_MAX: usize = 512 * 1024;
+/// Longer strings are compressed outside their partition's lock, and gain nothing from a dictionary.
+pub(crate) const LONG_BYTES: usize = 64 * 1024;
+/// The limit for hashes and JSON documents, which are also taken apart and rebuilt.
 pub(crate) const COLLECTION_BYTES_MAX: usize = 32 * 1024;
 
 /// Sums over compressed values.

@@ -9,7 +9,7 @@ mod compression;
 pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use self::compressed::CompressedValues;
 pub(crate) use self::compressed::SavedValue;
-pub(crate) use self::compression::{IsPinned, RECODE_COST, VISIT_COST};
+pub(crate) use self::compression::{RECODE_COST, Recoder, VISIT_COST, Written};
 use crate::access::{Access, Moment};
 use crate::collection::Change;
 use crate::deadlines::{Deadlines, Keys};
@@ -48,10 +48,9 @@ pub(crate) struct Database {
     invalidated_len: u64,
     /// Keys that have been added since the last flush.
     pub(crate) inserts: u64,
-    /// Writes under a compressor, modulo its range, and how many of them the node knows of.
+    /// Writes under a compressor that the node does not know of yet.
     pub(crate) writes: u32,
-    pub(crate) writes_taken: u32,
-    /// Written values in a row that did not compress.
+    /// Values in a row that did not compress, and beyond their limit the writes since the last attempt.
     failures: u8,
 }
 
@@ -71,7 +70,6 @@ impl Database {
             inserts: 0,
             compressed: None,
             writes: 0,
-            writes_taken: 0,
             failures: 0,
         }
     }
@@ -148,6 +146,8 @@ impl Database {
         let expired_at = record.expire_at();
         record.set_access(record.access().at(now));
         if let Some(values) = &mut self.compressed {
+            // A compressed hash may be overwritten in place.
+            self.field_deadlines.remove_record(record);
             values.remove(record);
         }
         let former = record.set(value, expire_at);
@@ -317,7 +317,7 @@ impl Database {
         self.field_deadlines.due(now).filter_map(|key| {
             let hash = hash64(self.hash_seed, key);
             let record = self.table.find(Locator::from(hash), key)?;
-            Some((key, hash, expiring_hash(record)?))
+            Some((key, hash, expiring_hash(self.lend_plain(record))?))
         })
     }
 

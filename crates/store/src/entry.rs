@@ -48,20 +48,35 @@ impl<'a> EntryRef<'a> {
     #[inline(always)]
     pub fn value(&self) -> ValueRef<'a> {
         if let Some(frame) = self.record.frame() {
-            return self.compressed_value(frame);
+            return self.compressed_value(frame, false);
         }
-        match value_of(self.record) {
+        self.value_in(self.record)
+    }
+
+    /// The string, for a reader that returns all of it. `None` for any other type.
+    #[inline(always)]
+    pub fn whole_string(&self) -> Option<StringRef<'a>> {
+        let Some(frame) = self.record.frame() else { return self.record.string() };
+        match frame.form().is_string().then(|| self.compressed_value(frame, true))? {
+            ValueRef::String(string) => Some(string),
+            _ => None,
+        }
+    }
+
+    #[inline(always)]
+    fn value_in(&self, plain: &'a KeyRecord) -> ValueRef<'a> {
+        match value_of(plain) {
             ValueRef::Hash(hash) => ValueRef::Hash(hash.at(self.now)),
             value => value,
         }
     }
 
     #[inline(never)]
-    fn compressed_value(self, frame: Frame<'a>) -> ValueRef<'a> {
+    fn compressed_value(self, frame: Frame<'a>, is_read_whole: bool) -> ValueRef<'a> {
+        self.database.count_read(self.record, is_read_whole);
         if !frame.form().is_string() {
-            return value_of(self.database.lend_plain(self.record));
+            return self.value_in(self.database.lend_plain(self.record));
         }
-        self.database.count_read(self.record);
         ValueRef::String(StringRef(Repr::Compressed(
             frame,
             self.database.dictionary_of(frame).map(Arc::as_ref),
@@ -72,11 +87,34 @@ impl<'a> EntryRef<'a> {
     pub fn type_name(&self) -> &'static str {
         let of_type = match self.record.frame().map(Frame::form) {
             None => self.value(),
-            Some(Form::String | Form::RawString) => ValueRef::String(StringRef::raw(&[])),
-            Some(Form::PackedHash | Form::HashTable) => packed_ref(Kind::Hash, &[]),
-            Some(Form::PackedJson | Form::JsonTree) => packed_ref(Kind::Json, &[]),
+            Some(form) if form.is_string() => ValueRef::String(StringRef::raw(&[])),
+            Some(form) => packed_ref(if form.is_hash() { Kind::Hash } else { Kind::Json }, &[]),
         };
         of_type.type_name()
+    }
+
+    /// Likewise its OBJECT ENCODING.
+    pub fn encoding(&self) -> &'static str {
+        let Some(frame) = self.record.frame() else { return self.value().encoding() };
+        match frame.form() {
+            Form::String | Form::RawString => StringRef(Repr::Compressed(frame, None)).encoding(),
+            Form::PackedHash => "listpack",
+            Form::SmallExpiringHash => "listpackex",
+            Form::HashTable | Form::ExpiringHash => "hashtable",
+            Form::PackedJson | Form::JsonTree => "raw",
+        }
+    }
+
+    /// Likewise its fields, if it is a hash.
+    pub fn hash_len(&self) -> Option<usize> {
+        match self.record.frame().map(|frame| (frame.form().is_hash(), frame.summary())) {
+            Some((false, _)) => None,
+            Some((_, summary)) if summary.next_deadline.is_none_or(|at| at > self.now) => {
+                Some(summary.fields)
+            }
+            _ if let ValueRef::Hash(hash) = self.value() => Some(hash.len()),
+            _ => None,
+        }
     }
 
     /// Likewise its length, if it is a string.

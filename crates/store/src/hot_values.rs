@@ -1,103 +1,123 @@
 //! Which values of a database stay plain because they are in frequent use.
 //!
-//! A key's access data cannot tell that: what it counts depends on the eviction policy.
+//! A key's access data cannot tell that: what it counts depends on the eviction policy. A value is hot once it is used
+//! several times before another takes its counter. So it goes by the order of uses, whatever their rate.
 
-use crate::compression::StoreCompressor;
-use std::cell::{Cell, RefCell};
+use crate::compression::{Reuse, StoreCompressor, ValueId};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use stdx::PartitionId;
 
-/// A value is hot at so many uses within one or two seconds, while no other takes its counter.
-const HOT_USES: u16 = 4;
-const COUNTERS: usize = 128;
+/// A value is hot at this count. The use of a part counts twice; once would let a scan of all keys make them plain.
+const HOT_COUNT: u16 = 4;
+/// There is a counter for about so many keys, within these bounds.
+const KEYS_PER_COUNTER: u64 = 8;
+const COUNTERS_MIN: u64 = 16;
+const COUNTERS_MAX: u64 = 4_096;
 /// The bits of a counter that count. The others are from the key's hash.
 const COUNT_MASK: u16 = 7;
-/// Most values that wait to be decompressed.
-const WANTED_MAX: usize = 64;
+/// A hot value is counted with this share more than it has, so that it can grow without a new count.
+const GROWTH_SHARE: usize = 16;
 
 /// Keys are known by their hashes.
 pub(crate) struct HotValues {
     store: Arc<StoreCompressor>,
-    counters: [Cell<u16>; COUNTERS],
-    cleared_at_seconds: u32,
-    /// Compressed values that readers have found hot. A reader cannot change a record.
-    wanted: RefCell<Vec<u64>>,
+    partition: PartitionId,
+    /// A power of two.
+    counters: Box<[Cell<u16>]>,
     /// The plain ones with their memory. Some may have been removed since.
-    plain: BTreeMap<u64, u32>,
+    plain: BTreeMap<u64, (Reuse, u32)>,
     /// The hand of a clock over those.
     hand: u64,
 }
 
 impl HotValues {
-    pub(crate) fn new(store: &Arc<StoreCompressor>) -> HotValues {
-        HotValues {
-            store: Arc::clone(store),
-            counters: [const { Cell::new(0) }; _],
-            cleared_at_seconds: 0,
-            wanted: RefCell::default(),
-            plain: BTreeMap::new(),
-            hand: 0,
+    pub(crate) fn new(store: &Arc<StoreCompressor>, partition: PartitionId) -> HotValues {
+        let counters = vec![Cell::new(0); COUNTERS_MIN as usize].into();
+        HotValues { store: Arc::clone(store), partition, counters, plain: BTreeMap::new(), hand: 0 }
+    }
+
+    /// Lets the counters grow with the database.
+    #[inline]
+    pub(crate) fn allow_for(&mut self, keys: u64) {
+        let wanted = (keys / KEYS_PER_COUNTER).min(COUNTERS_MAX) as usize;
+        if wanted > self.counters.len() {
+            self.counters = vec![Cell::new(0); wanted.next_power_of_two()].into();
         }
     }
 
     /// Counts a use; true if that makes the value hot.
-    pub(crate) fn count_use(&self, hash: u64) -> bool {
-        let counter = &self.counters[(hash >> u16::BITS) as usize % COUNTERS];
+    pub(crate) fn count_use(&self, hash: u64, reuse: Reuse) -> bool {
+        let counter = &self.counters[(hash >> u16::BITS) as usize & (self.counters.len() - 1)];
         let tag = hash as u16 & !COUNT_MASK;
-        let uses = if counter.get() & !COUNT_MASK == tag { (counter.get() & COUNT_MASK) + 1 } else { 1 };
-        counter.set(tag | uses.min(HOT_USES));
-        uses >= HOT_USES
+        let before = if counter.get() & !COUNT_MASK == tag { counter.get() & COUNT_MASK } else { 0 };
+        let count = before + if reuse == Reuse::Part { 2 } else { 1 };
+        counter.set(tag | count.min(HOT_COUNT));
+        count >= HOT_COUNT
     }
 
-    pub(crate) fn count_read(&self, hash: u64) {
-        if self.count_use(hash) {
-            let mut wanted = self.wanted.borrow_mut();
-            if wanted.len() < WANTED_MAX && !wanted.contains(&hash) {
-                wanted.push(hash);
-            }
+    /// Counts the read of a compressed value of this plain size, and asks the node to decompress a hot one.
+    pub(crate) fn count_read(&self, hash: u64, reuse: Reuse, bytes: usize) {
+        if !self.count_use(hash, reuse) || !self.store.is_on() {
+            return;
         }
-    }
-
-    /// The values that readers have asked for. Also lets the counts lapse.
-    pub(crate) fn take_wanted(&mut self, seconds: u32) -> Vec<u64> {
-        if seconds.abs_diff(self.cleared_at_seconds) > 1 {
-            self.cleared_at_seconds = seconds;
-            self.counters.fill(Cell::new(0));
+        if self.has_room(reuse, bytes) {
+            self.store
+                .pending
+                .push_hot(ValueId { partition: self.partition, db: self.store.db, hash }, reuse);
+        } else {
+            self.store.pending.note_use();
         }
-        self.wanted.take()
     }
 
     pub(crate) fn len(&self) -> usize {
         self.plain.len()
     }
 
-    pub(crate) fn bytes_of(&self, hash: u64) -> Option<usize> {
-        self.plain.get(&hash).map(|bytes| *bytes as usize)
+    /// Why a value is among the plain ones, and how large it may be.
+    pub(crate) fn get(&self, hash: u64) -> Option<(Reuse, usize)> {
+        self.plain.get(&hash).map(|(reuse, bytes)| (*reuse, *bytes as usize))
     }
 
-    pub(crate) fn insert(&mut self, hash: u64, bytes: usize) {
+    /// Counts a value among the plain ones; false if there is no room.
+    pub(crate) fn insert(&mut self, hash: u64, reuse: Reuse, bytes: usize) -> bool {
         self.remove(hash);
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        self.plain.insert(hash, bytes);
-        self.store.hot_bytes.fetch_add(bytes.into(), Relaxed);
+        let has_room = self.has_room(reuse, bytes);
+        if has_room {
+            let bytes = with_growth(reuse, bytes);
+            self.plain.insert(hash, (reuse, bytes));
+            self.store.count_hot(reuse, bytes.into());
+        }
+        has_room
     }
 
-    /// Whether it was among the plain ones.
-    pub(crate) fn remove(&mut self, hash: u64) -> bool {
-        self.plain.remove(&hash).map(|bytes| self.store.hot_bytes.fetch_sub(bytes.into(), Relaxed)).is_some()
+    pub(crate) fn remove(&mut self, hash: u64) {
+        if let Some((reuse, bytes)) = self.plain.remove(&hash) {
+            self.store.count_hot(reuse, u64::from(bytes).wrapping_neg());
+        }
     }
 
     /// Each of the plain ones in turn.
-    pub(crate) fn advance(&mut self) -> Option<u64> {
-        let hash = *self.plain.range(self.hand..).chain(&self.plain).next()?.0;
+    pub(crate) fn advance(&mut self) -> Option<(u64, Reuse)> {
+        let (&hash, &(reuse, _)) = self.plain.range(self.hand..).chain(&self.plain).next()?;
         self.hand = hash.wrapping_add(1);
-        Some(hash)
+        Some((hash, reuse))
     }
+
+    fn has_room(&self, reuse: Reuse, bytes: usize) -> bool {
+        self.store.has_hot_room(reuse, with_growth(reuse, bytes).into())
+    }
+}
+
+fn with_growth(reuse: Reuse, bytes: usize) -> u32 {
+    u32::try_from(bytes + if reuse == Reuse::Part { bytes / GROWTH_SHARE } else { 0 }).unwrap_or(u32::MAX)
 }
 
 impl Drop for HotValues {
     fn drop(&mut self) {
-        self.store.hot_bytes.fetch_sub(self.plain.values().copied().map(u64::from).sum(), Relaxed);
+        for (reuse, bytes) in self.plain.values() {
+            self.store.count_hot(*reuse, u64::from(*bytes).wrapping_neg());
+        }
     }
 }

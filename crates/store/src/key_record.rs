@@ -167,7 +167,10 @@ pub(crate) fn expiring_hash(record: &KeyRecord) -> Option<&ExpiringHash> {
 /// When the first field of such a hash is due.
 #[inline]
 pub(crate) fn next_field_deadline(record: &KeyRecord) -> Option<Wall> {
-    expiring_hash(record)?.next_deadline()
+    match record.frame() {
+        Some(frame) => frame.next_deadline(),
+        None => expiring_hash(record)?.next_deadline(),
+    }
 }
 
 /// Changes the collection of a record; one of another kind stays as it is.

@@ -38,7 +38,7 @@ pub use self::batch::{Wanted, get_many};
 use self::changes::{KeyChange, Notice};
 use self::checkpoint::Checkpoint;
 pub use self::checkpoint::{Encoding, Reached};
-pub use self::compression::Walked;
+pub use self::compression::{Coldness, LongValue, Walked};
 use self::eviction_hooks::Hooks;
 pub use self::hash_range::{HashRange, PLACE_END};
 pub use self::indexed::{IndexChanges, IndexedKeys};
@@ -91,7 +91,7 @@ pub struct Partition {
     /// Uses of keys, modulo its range.
     look_ups: Cell<u32>,
     /// `Some` while any store of its node compresses, or has compressed values.
-    compressor: Option<Arc<crate::compression::Compressor>>,
+    compression: Option<Box<compression::Attachment>>,
     databases: Databases,
     /// Databases with a default TTL, and its seconds.
     default_ttls: Box<[(u8, u64)]>,
@@ -133,7 +133,7 @@ impl Partition {
             tag_writes: Arc::default(),
             room: None,
             indexed: Vec::new(),
-            compressor: None,
+            compression: None,
             hooks: Hooks::default(),
             has_default_ttls: false,
             marks_default_ttls: false,
@@ -243,7 +243,7 @@ impl Partition {
                 }
             }
             Effect::Flush { db } => {
-                self.compressor.iter().for_each(|compressor| compressor.of(db).drop_dictionaries());
+                self.drop_dictionaries(db);
                 self.flush(db);
             }
             Effect::SetAttributes { db, key, attributes } => {

@@ -1,15 +1,17 @@
 //! Turns the value of a key into one run of bytes for compression, and back into exactly the form that it had.
 
 use crate::collection::Collection;
-use crate::compression::frame::{Form, Plain};
+use crate::compression::frame::{Form, Plain, Summary};
 use crate::compression::{COLLECTION_BYTES_MAX, STRING_BYTES_MAX};
+use crate::hash::{ExpiringHash, HashRef};
 use crate::json::Document;
-use crate::key_record::{KeyRecord, collection_of, of_collection};
+use crate::key_record::{KeyRecord, collection_of, next_field_deadline, of_collection};
 use crate::members::Members;
 use crate::record::{Encoding, LargeValue};
 use crate::varint::{push_bytes, push_varint, split_varint};
 use effect::Kind;
 use std::borrow::Cow;
+use stdx::Wall;
 use stdx::heap::Buffer;
 
 /// The form of a value that is plain and may be compressed.
@@ -24,6 +26,8 @@ pub(crate) fn form_of(record: &KeyRecord, bytes_min: usize) -> Option<Form> {
         (Kind::Hash, None) => Form::PackedHash,
         (Kind::Json, None) => Form::PackedJson,
         (_, Some(Collection::Hash(_))) => Form::HashTable,
+        (_, Some(Collection::Expiring(hash))) if hash.is_small() => Form::SmallExpiringHash,
+        (_, Some(Collection::Expiring(_))) => Form::ExpiringHash,
         (_, Some(Collection::Json(_))) => Form::JsonTree,
         _ => return None,
     };
@@ -37,15 +41,14 @@ fn value_bytes(record: &KeyRecord) -> usize {
 /// The value of a record with this form.
 pub(crate) fn flatten(record: &KeyRecord, form: Form) -> Plain<'_> {
     let mut bytes = Cow::Borrowed(record.stored());
+    let mut fields = 0;
     match collection_of(record) {
-        Some(Collection::Hash(fields)) => {
-            // So hashes with the same fields resemble each other, whatever the sizes of their tables.
-            let mut fields: Vec<_> = fields.iter().collect();
-            fields.sort_unstable();
-            for (field, value) in fields {
-                push_bytes(bytes.to_mut(), field);
-                push_bytes(bytes.to_mut(), value);
-            }
+        None if form == Form::PackedHash => fields = HashRef::packed(&bytes).len(),
+        Some(Collection::Hash(table)) => fields = push_fields(bytes.to_mut(), table, |_, _| {}),
+        Some(Collection::Expiring(hash)) => {
+            fields = push_fields(bytes.to_mut(), hash.fields(), |bytes, field| {
+                push_varint(bytes, hash.deadline(field).map_or(0, |at| at.0 as usize + 1));
+            });
         }
         Some(Collection::Json(document)) => {
             push_varint(bytes.to_mut(), document.view().revision() as usize);
@@ -53,7 +56,22 @@ pub(crate) fn flatten(record: &KeyRecord, form: Form) -> Plain<'_> {
         }
         _ => {}
     }
-    Plain { form, was_large: record.is_large(), memory_bytes: value_bytes(record), bytes }
+    let summary =
+        Summary { memory_bytes: value_bytes(record), fields, next_deadline: next_field_deadline(record) };
+    Plain { form, was_large: record.is_large(), summary, bytes }
+}
+
+/// Each field with its value, and what `more` adds. Returns how many there are.
+fn push_fields(bytes: &mut Vec<u8>, table: &Members, more: impl Fn(&mut Vec<u8>, &[u8])) -> usize {
+    // So hashes with the same fields resemble each other, whatever the sizes of their tables.
+    let mut fields: Vec<_> = table.iter().collect();
+    fields.sort_unstable();
+    for (field, value) in &fields {
+        push_bytes(bytes, field);
+        push_bytes(bytes, value);
+        more(bytes, field);
+    }
+    fields.len()
 }
 
 /// A record like this one with that value, and without attributes.
@@ -65,7 +83,12 @@ pub(crate) fn rebuilt(record: &KeyRecord, value: &Plain<'_>, hash_seed: u64) -> 
         Form::RawString => Encoding::RAW,
         Form::PackedHash => Encoding::collection(Kind::Hash),
         Form::PackedJson => Encoding::collection(Kind::Json),
-        Form::HashTable => return object(Collection::Hash(table_of(&value.bytes, hash_seed))),
+        Form::HashTable => {
+            return object(Collection::Hash(table_of(&value.bytes, hash_seed, |_, rest| rest)));
+        }
+        Form::SmallExpiringHash | Form::ExpiringHash => {
+            return object(Collection::Expiring(Box::new(expiring_hash_of(value, hash_seed))));
+        }
         Form::JsonTree => {
             return object(Collection::Json(Box::new(Document::from_stored(&value.bytes, hash_seed))));
         }
@@ -77,15 +100,31 @@ pub(crate) fn rebuilt(record: &KeyRecord, value: &Plain<'_>, hash_seed: u64) -> 
     }
 }
 
-fn table_of(mut bytes: &[u8], hash_seed: u64) -> Members {
-    let mut next = || {
-        let (len, rest) = split_varint(bytes)?;
-        bytes = &rest[len..];
-        Some(&rest[..len])
-    };
+fn expiring_hash_of(value: &Plain<'_>, hash_seed: u64) -> ExpiringHash {
+    let mut deadlines = Vec::new();
+    let fields = table_of(&value.bytes, hash_seed, |field, rest| {
+        let (at, rest) = split_varint(rest).expect("every field has its time");
+        deadlines.extend(at.checked_sub(1).map(|at| (field, Wall(at as u64))));
+        rest
+    });
+    let mut hash = ExpiringHash::new(fields, value.form == Form::SmallExpiringHash);
+    deadlines.into_iter().for_each(|(field, at)| hash.expire(field, Some(at), &mut Vec::new()));
+    hash
+}
+
+/// Reads what [`push_fields`] has written. `more` takes its part from the bytes after a field's value.
+fn table_of<'a>(
+    mut bytes: &'a [u8],
+    hash_seed: u64,
+    mut more: impl FnMut(&'a [u8], &'a [u8]) -> &'a [u8],
+) -> Members {
+    let next = |bytes: &'a [u8]| split_varint(bytes).map(|(len, rest)| rest.split_at(len));
     let mut fields = Members::new(hash_seed);
-    while let (Some(field), Some(value)) = (next(), next()) {
+    while let Some((field, rest)) = next(bytes)
+        && let Some((value, rest)) = next(rest)
+    {
         fields.put(field, value, &mut Vec::new());
+        bytes = more(field, rest);
     }
     fields
 }

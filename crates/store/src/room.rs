@@ -6,9 +6,14 @@ use std::fmt;
 pub trait Room: Send + Sync {
     /// Whether a value may grow from so many bytes to so many.
     fn allows(&self, from: u64, to: u64) -> bool;
-    /// Whether so many more bytes fit, for a command that a full node does not refuse beforehand.
-    fn has_free(&self, bytes: u64) -> bool {
-        self.allows(0, bytes)
+    /// Whether the node is above its limit, as commands that a full node does not refuse could take it by
+    /// decompressing values.
+    fn is_exceeded(&self) -> bool {
+        false
+    }
+    /// Whether it evicts keys then.
+    fn evicts(&self) -> bool {
+        false
     }
     /// Whether the node is far above its limit, as one script or MULTI could take it.
     fn is_overdrawn(&self) -> bool {

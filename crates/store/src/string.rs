@@ -3,8 +3,8 @@
 //! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's
 //! `string2ll`), and is rendered when its bytes are asked for.
 
+use crate::compression::dictionary::Dictionary;
 use crate::compression::frame::{Form, Frame};
-use crate::compression::zstd::Dictionary;
 use std::ops::Deref;
 
 /// Longest decimal form of an `i64`: that of the least.

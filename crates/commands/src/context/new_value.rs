@@ -107,27 +107,13 @@ impl WriteCtx<'_> {
         if bytes > SMALL_GROWTH_BYTES
             && let Some(room) = &self.set.of_ref(key).0.store.room
             && (bytes > UNCHECKED_BYTES_MAX || room.is_overdrawn())
-            && let held = self.peek(key).map_or(0, |entry| entry.memory_bytes())
+            && let held = self.peek(key).map_or(0, |entry| entry.plain_memory_bytes())
             && bytes > held + SMALL_GROWTH_BYTES
             && (room.is_overdrawn() || bytes > held + UNCHECKED_BYTES_MAX && !room.allows(held, bytes))
         {
             return Err(CommandError::Bare(NO_ROOM));
         }
         Ok(())
-    }
-
-    /// Fails if the key is compressed, and has no room to be plain. For commands that a full node does not refuse.
-    pub(crate) fn check_room_to_decompress(&self, key: &[u8]) -> Outcome<()> {
-        let sizes = self
-            .peek(key)
-            .map(|entry| (entry.memory_bytes(), entry.plain_memory_bytes()))
-            .filter(|(held, plain)| plain > held);
-        match sizes.zip(self.set.of_ref(key).0.store.room.as_ref()) {
-            Some(((held, plain), room)) if room.is_overdrawn() || !room.has_free(plain - held) => {
-                Err(CommandError::Bare(NO_ROOM))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Sets the key to a value that the caller has in memory of its own. That is freed before the value is stored,

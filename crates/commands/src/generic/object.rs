@@ -105,7 +105,7 @@ const IDLE_TIME_NOT_TRACKED: &str = "ERR An LFU maxmemory policy is selected, id
 fn encoding(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
-        Some(entry) => reply.bulk(entry.value().encoding().as_bytes()),
+        Some(entry) => reply.bulk(entry.encoding().as_bytes()),
     }
 }
 

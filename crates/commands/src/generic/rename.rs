@@ -189,7 +189,6 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     if ctx.peek(key).is_none() || ctx.peek_in(to, key).is_some() {
         return Ok(false);
     }
-    ctx.check_room_to_decompress(key)?;
     let attributes = ctx.attributes(key);
     if !ctx.move_large(from, key, to, key)? {
         let Some(taken) = Taken::of(ctx.get(key))? else { return Ok(false) };

@@ -189,7 +189,6 @@ fn set_deadlines(
         if is_past {
             ctx.drop_elements(key, Kind::Hash, &changed, len);
         } else {
-            ctx.check_room_to_decompress(key)?;
             ctx.expire_fields(key, &changed, Some(at));
         }
     }

@@ -140,14 +140,11 @@ pub(super) fn counted<'a>(
 fn hgetex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let key = args.at(1);
     let now = ctx.now;
-    let room = ctx.check_room_to_decompress(key);
     let hash = hash_of(ctx.get(key))?;
     let Request { ttl, fields, .. } = Request::parse(args, false, now)?;
     let at = if let Some(Ttl::Until(at)) = ttl { Some(at) } else { None };
     if at.is_some_and(|at| at <= now) {
         return take_fields(ctx, key, fields, reply);
-    } else if at.is_some() {
-        room?;
     }
     reply.array(fields.len());
     fields.iter().for_each(|field| reply_value(reply, hash.and_then(|hash| hash.get(field))));

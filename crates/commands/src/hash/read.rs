@@ -1,7 +1,7 @@
 //! Commands that read fields and their values.
 
 use super::{ROW, hash_of};
-use crate::error::{Outcome, answer, answer_integer};
+use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, glob};
@@ -169,7 +169,8 @@ fn reply_each(
 }
 
 fn hlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = hash_of(ctx.get(args.at(1))).map(|hash| hash.map_or(0, |hash| hash.len()) as i64);
+    let len = ctx.get(args.at(1)).map_or(Some(0), |entry| entry.hash_len());
+    let outcome = len.map(|len| len as i64).ok_or(CommandError::WrongType);
     answer_integer(outcome, reply);
 }
 

@@ -107,7 +107,7 @@ fn object(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let length = dumped(entry.value()).map_or(0, |payload| payload.len().saturating_sub(FRAME_BYTES));
     let idle_seconds = entry.idle_seconds(now);
     let used = (now.0 / 1_000).saturating_sub(idle_seconds) & ((1 << CLOCK_BITS) - 1);
-    let encoding = entry.value().encoding();
+    let encoding = entry.encoding();
     reply.simple(&format!(
         "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{length} lru:{used} lru_seconds_idle:{idle_seconds}"
     ));

@@ -1,7 +1,7 @@
 //! CACHE.GET, CACHE.FILL and CACHE.RELEASE: of all clients that miss a key one gets a token, with which it
 //! may fill the key unless that has been invalidated since.
 
-use super::{ROW, Unit, string_of};
+use super::{ROW, Unit};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Permission, Wait};
@@ -142,11 +142,11 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
 
 /// A stale value of another type is missing, as it is for every other command.
 fn stale_string<'c>(ctx: &'c ReadCtx<'_>, key: &[u8]) -> Option<EntryRef<'c>> {
-    ctx.peek_stale(key).filter(|entry| string_of(entry).is_ok())
+    ctx.peek_stale(key).filter(|entry| entry.string_len().is_some())
 }
 
 fn reply_entry(reply: &mut Reply<'_>, state: &str, entry: &EntryRef<'_>) -> Outcome<()> {
-    reply_state(reply, state, Some(&string_of(entry)?.bytes()));
+    reply_state(reply, state, Some(&entry.whole_string().ok_or(CommandError::WrongType)?.bytes()));
     Ok(())
 }
 

@@ -118,7 +118,7 @@ fn get_and_expire(
         reply.null();
         return Ok(());
     };
-    super::string_of(&entry)?;
+    entry.string_len().ok_or(CommandError::WrongType)?;
     let at = match change {
         Change::Keep => None,
         Change::Persist => entry.expire_at().map(|_| None),

@@ -36,10 +36,7 @@ pub(crate) fn string_of<'e>(entry: &'e EntryRef<'_>) -> Outcome<StringRef<'e>> {
 pub(crate) fn reply_string(reply: &mut Reply<'_>, entry: Option<EntryRef<'_>>) -> Outcome<()> {
     match entry {
         None => reply.null(),
-        Some(entry) => {
-            let string = string_of(&entry)?;
-            reply.bulk(&string.bytes());
-        }
+        Some(entry) => reply.bulk(&entry.whole_string().ok_or(CommandError::WrongType)?.bytes()),
     }
     Ok(())
 }

@@ -202,7 +202,7 @@ impl Sites {
         let limit = self.followers.usage.limit();
         self.node.is_standby()
             && limit > 0
-            && self.followers.usage.kept_bytes() > limit - limit / STANDBY_RESERVE_SHARE
+            && self.followers.usage.needed_bytes() > limit - limit / STANDBY_RESERVE_SHARE
     }
 
     /// Before a partition takes a new role. One that continues from an older or partial copy fits no position.

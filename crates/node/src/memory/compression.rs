@@ -1,20 +1,24 @@
 //! When a node compresses, and how fast (`docs/design/0033-compression.md`).
 //!
-//! Writes compress their own values. This drives the rest: a *review* turns stores on and off, a *survey* trains
-//! their dictionaries off the workers, and a *pass* brings older values up to date.
+//! A value goes from plain to compressed to evicted, and takes each step only for lack of room. A *review* turns
+//! stores on and off, and a *survey* trains their dictionaries off the workers. Near a limit, a *pass* compresses the
+//! coldest plain values. Once none are left, the partitions compress what is written by themselves.
 
+mod pending;
 mod review;
 mod training;
+mod work;
 
+use self::work::Work;
 use crate::memory::store_limits::StoreLimits;
 use crate::memory::usage::Usage;
 use crate::partition::State;
 use crate::shared::local_node::LocalNode;
 use cluster::ClusterMap;
 use commands::info::CompressionInfo;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stdx::{Mono, PartitionId};
@@ -29,23 +33,20 @@ const LOCK_COST: usize = 64;
 const LOCK_WAIT: Duration = Duration::from_millis(1);
 const URGENT_LOCK_WAIT: Duration = Duration::from_millis(40);
 
-/// From this fill on, writers do as much of a pass as frees what they write.
-const URGENT_FILL: f64 = 0.8;
-/// From this fill on, writers free more than they write, and wait for the first dictionary.
-const CRITICAL_FILL: f64 = 0.95;
-/// Most steps for one command, at an urgent and at a critical fill.
-const URGENT_STEPS_MAX: usize = 2;
-const CRITICAL_STEPS_MAX: usize = 16;
-/// A pass is left to the background while so many steps in a row have freed less than this share of their cost.
-const POOR_STEPS_MAX: u32 = 16;
-const POOR_SHARE: usize = 16;
+/// Cold values are compressed from this share of a limit on, and writers help.
+const TIGHT_FILL: f64 = 0.95;
+/// From this one on, writers also do what frees little, unless keys may be evicted instead.
+const CRITICAL_FILL: f64 = 0.98;
+/// Most steps for one command, and the same if the limit is passed.
+const STEPS_MAX: usize = 16;
+const OVERDUE_STEPS_MAX: usize = 256;
 
 /// The compression of a node.
 pub(crate) struct Compression {
     node: Arc<LocalNode>,
     usage: Arc<Usage>,
     store_limits: Arc<StoreLimits>,
-    /// For surveys on other threads.
+    /// For jobs on other threads.
     this: Weak<Compression>,
     pub(crate) compressor: Arc<Compressor>,
     /// Locked before any partition.
@@ -57,10 +58,14 @@ pub(crate) struct Compression {
     is_outdated: AtomicBool,
     /// A survey or a pass is under way.
     is_running: AtomicBool,
+    /// A job for the long values is queued or running.
+    has_long_job: AtomicBool,
     /// Above this usage a writer has to call [`Compression::compress_for`].
     urgent_above: AtomicU64,
     /// By database: whether much memory may still be freed by compression.
     may_gain: [AtomicBool; 256],
+    /// By database: [`Work::saved_share`], as the bits of an `f32`.
+    saved_shares: [AtomicU32; 256],
 }
 
 #[derive(Default)]
@@ -69,45 +74,16 @@ struct Schedule {
     stores: BTreeMap<u8, Work>,
     /// Whether the partitions have the compressor.
     is_attached: bool,
-    /// Whether the node is so full that `auto` compresses.
+    /// Whether the node is so full that `auto` trains dictionaries.
     is_tight: bool,
     review_at: Mono,
+    /// The usage at the last review.
+    reviewed_bytes: u64,
     step_at: Mono,
     /// The next partition whose hot values are reviewed.
     hot_cursor: Option<PartitionId>,
     /// Writes that go on during a pass must not take the node above its limit, or above this.
     ceiling: u64,
-}
-
-/// What is to be done for one database.
-#[derive(Default)]
-struct Work {
-    is_on: bool,
-    /// The pass goes round the partitions, so that a new request repeats last what it has just done.
-    partition: u16,
-    position: u64,
-    partitions_left: u32,
-    poor_steps: u32,
-    surveys: training::Surveys,
-}
-
-impl Work {
-    fn begin_pass(&mut self, partitions: u16) {
-        self.partitions_left = u32::from(partitions) + u32::from(self.position > 0);
-        self.poor_steps = 0;
-    }
-
-    fn awaits_survey(&self) -> bool {
-        self.is_on && !self.surveys.has_ended_once
-    }
-
-    fn has_step(&self) -> bool {
-        self.partitions_left > 0 && !self.awaits_survey()
-    }
-
-    fn is_gaining(&self) -> bool {
-        self.awaits_survey() || self.is_on && self.partitions_left > 0 && self.poor_steps < POOR_STEPS_MAX
-    }
 }
 
 impl Compression {
@@ -127,8 +103,10 @@ impl Compression {
             rules: Mutex::default(),
             is_outdated: true.into(),
             is_running: false.into(),
+            has_long_job: false.into(),
             urgent_above: 0.into(),
             may_gain: [const { AtomicBool::new(false) }; _],
+            saved_shares: [const { AtomicU32::new(0) }; _],
         })
     }
 
@@ -145,28 +123,36 @@ impl Compression {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.is_running.load(Relaxed)
+        self.is_running.load(Relaxed) || self.compressor.pending().long_bytes() > 0
     }
 
     /// Whether [`Compression::compress_for`] has work at this usage.
     #[inline]
     pub(crate) fn is_urgent_at(&self, used: u64) -> bool {
         used > self.urgent_above.load(Relaxed)
+            || self.compressor.pending().long_bytes() > 0 && self.fill_at(used) >= CRITICAL_FILL
     }
 
-    /// Whether a store is about to get much smaller, or will if it fills up.
-    pub(crate) fn may_gain(&self, db: u8) -> bool {
-        self.may_gain[usize::from(db)].load(Relaxed)
-    }
-
-    /// Whether this node is compressing its part of a store.
-    pub(super) fn is_shrinking(&self, db: u8) -> bool {
-        self.may_gain(db) && self.compressor.of(db).is_on.load(Relaxed)
+    /// Whether this node is compressing its part of a store that is so full.
+    pub(super) fn is_shrinking(&self, db: u8, fill: f64) -> bool {
+        self.may_gain(db) && self.compressor.of(db).is_on() && fill >= TIGHT_FILL
     }
 
     /// What other nodes are told of a usage that is being compressed, so that they evict nothing for it.
     pub(super) fn expected(used: u64, limit: u64) -> u64 {
-        used.min(share(limit, CRITICAL_FILL))
+        used.min(share(limit, TIGHT_FILL))
+    }
+
+    /// About the memory that the cold values of a partition would free, if room were needed.
+    pub(super) fn reducible_bytes(&self, store: &store::Partition) -> u64 {
+        if self.usage.reducible_bytes() == 0 {
+            return 0;
+        }
+        let of = |db: u8| {
+            let saved_share = f32::from_bits(self.saved_shares[usize::from(db)].load(Relaxed));
+            work::reducible_bytes(store.data_bytes(db), store.compressed_totals(db), saved_share.into())
+        };
+        store.used_databases().map(of).sum()
     }
 
     pub(crate) fn info(&self, values: CompressedTotals, mode: stdx::stores::Compression) -> CompressionInfo {
@@ -198,20 +184,22 @@ impl Compression {
             return (now + STEP_PAUSE, true);
         };
         if now >= schedule.review_at || self.is_outdated() {
-            self.review(&mut schedule, now, LOCK_WAIT);
+            self.review_if_changed(&mut schedule, now);
         }
+        let is_due = |db: u8, work: &Work| work.has_step(self.lacks_room(db, work));
         if now >= schedule.step_at && schedule.is_attached {
             schedule.step_at = now + STEP_PAUSE;
-            self.review_hot_values(&mut schedule);
-            let due = schedule.stores.iter_mut().filter(|(_, work)| work.has_step());
-            if let Some((db, work)) = due.min_by_key(|(_, work)| work.poor_steps) {
-                self.step_pass(*db, work, Duration::ZERO);
+            self.review_hot_values(&mut schedule, Duration::ZERO);
+            let due = schedule.stores.iter_mut().filter(|(db, work)| is_due(**db, work));
+            if let Some((db, work)) = due.max_by_key(|(_, work)| work.priority()) {
+                self.step(*db, work, self.lacks_room(*db, work), Duration::ZERO);
             }
-            self.publish_urgency(&schedule, None);
+            self.publish_urgency(&schedule);
         }
-        let is_busy = schedule.hot_cursor.is_some() || schedule.stores.values().any(Work::has_step);
+        let is_busy =
+            schedule.hot_cursor.is_some() || schedule.stores.iter().any(|(db, work)| is_due(*db, work));
         let next = if is_busy { schedule.step_at } else { schedule.review_at };
-        self.start_surveys(schedule, now);
+        self.start_jobs(schedule, now);
         (next, is_busy)
     }
 
@@ -219,14 +207,10 @@ impl Compression {
     /// be evicted. No partition may be locked.
     #[cold]
     pub(crate) fn compress_for(&self, bytes: u64, now: Mono) -> bool {
-        let limit = Some(self.usage.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-        let before = self.usage.kept_bytes();
-        let fill = || (self.usage.kept_bytes() + bytes) as f64 / limit as f64;
-        let schedule = self.compress_urgently(None, now, &fill);
-        self.publish_urgency(&schedule, Some(before));
-        let goes_on = schedule.stores.values().any(Work::is_gaining)
-            && self.usage.kept_bytes() <= limit.max(schedule.ceiling);
-        self.start_surveys(schedule, now);
+        let schedule = self.compress_urgently(None, now, &|| self.fill_at(self.usage.kept_bytes() + bytes));
+        let most = self.usage.limit().max(schedule.ceiling);
+        let goes_on = schedule.stores.values().any(Work::is_gaining) && self.usage.kept_bytes() <= most;
+        self.start_jobs(schedule, now);
         goes_on
     }
 
@@ -238,116 +222,141 @@ impl Compression {
         }
     }
 
-    /// Like [`Compression::compress_for`], for a store that is near its limit.
+    /// Like [`Compression::compress_for`], for a store that is near its limit. True only while it is too full.
     pub(crate) fn compress_store(&self, db: u8, now: Mono) -> bool {
         let fill = || self.store_limits.fill(db).unwrap_or(0.0);
-        if !(self.may_gain(db) || self.is_outdated()) || fill() < review::START_FILL {
+        let may_gain = self.may_gain(db) || self.is_outdated() || self.compressor.pending().long_bytes() > 0;
+        if !may_gain || fill() < review::START_FILL {
             return false;
         }
         let schedule = self.compress_urgently(Some(db), now, &fill);
-        self.publish_urgency(&schedule, None);
-        let goes_on = schedule.stores.get(&db).is_some_and(Work::is_gaining);
-        self.start_surveys(schedule, now);
+        let goes_on = schedule.stores.get(&db).is_some_and(Work::is_gaining) && fill() >= TIGHT_FILL;
+        self.start_jobs(schedule, now);
         goes_on
     }
 
-    /// Brings the `fill` of one store, or of the node, nearer to [`URGENT_FILL`].
+    /// Whether a store is about to get much smaller, or will if it fills up.
+    fn may_gain(&self, db: u8) -> bool {
+        self.may_gain[usize::from(db)].load(Relaxed)
+    }
+
+    /// The share of `maxmemory` that this is; 0 without a limit.
+    fn fill_at(&self, used: u64) -> f64 {
+        Some(self.usage.limit()).filter(|limit| *limit > 0).map_or(0.0, |limit| used as f64 / limit as f64)
+    }
+
+    /// Whether the last review has found much memory free, so that it may have missed stores that fill the node now.
+    fn had_room(&self, schedule: &Schedule) -> bool {
+        self.fill_at(schedule.reviewed_bytes) < review::ROOMY_FILL
+    }
+
+    /// Whether the cold values of a store are to be compressed now.
+    fn lacks_room(&self, db: u8, work: &Work) -> bool {
+        work.is_eager
+            || self.fill_at(self.usage.kept_bytes()) >= TIGHT_FILL
+            || work.fill_of_copies.is_some_and(|of_copies| {
+                of_copies.max(self.store_limits.fill(db).unwrap_or(0.0)) >= TIGHT_FILL
+            })
+    }
+
+    /// Brings the `fill` of one store, or of the node, nearer to [`TIGHT_FILL`].
     fn compress_urgently(
         &self,
         only: Option<u8>,
         now: Mono,
         fill: &dyn Fn() -> f64,
-    ) -> parking_lot::MutexGuard<'_, Schedule> {
+    ) -> MutexGuard<'_, Schedule> {
         let is_meant = |db: &u8| only.is_none_or(|only| only == *db);
         let mut schedule = self.schedule.lock();
-        let is_on = only.map_or(schedule.is_tight, |db| self.compressor.of(db).is_on.load(Relaxed));
-        if !is_on && fill() >= review::START_FILL || now >= schedule.review_at || self.is_outdated() {
+        let is_on = only.map_or(schedule.is_tight, |db| self.compressor.of(db).is_on());
+        let has_grown = only.map_or(self.had_room(&schedule), |db| {
+            !schedule.stores.contains_key(&db) && self.compressor.pending().take_use()
+        });
+        if (!is_on || has_grown) && fill() >= review::START_FILL
+            || now >= schedule.review_at
+            || self.is_outdated()
+        {
             self.review(&mut schedule, now, URGENT_LOCK_WAIT);
         }
-
-        let is_critical = fill() >= CRITICAL_FILL;
-        if is_critical {
+        if fill() >= TIGHT_FILL {
             let untrained = schedule.stores.iter().filter(|(db, work)| is_meant(db) && work.awaits_survey());
             let untrained: Vec<u8> = untrained.map(|(db, _)| *db).collect();
-            parking_lot::MutexGuard::unlocked(&mut schedule, || {
-                untrained.into_iter().for_each(|db| self.await_first_survey(db));
-            });
+            if !untrained.is_empty() {
+                MutexGuard::unlocked(&mut schedule, || {
+                    untrained.into_iter().for_each(|db| self.await_first_survey(db));
+                });
+            }
         }
-        let steps = if is_critical { CRITICAL_STEPS_MAX } else { URGENT_STEPS_MAX };
-        let aim = if is_critical { CRITICAL_FILL } else { URGENT_FILL };
-        for _ in (0..steps).take_while(|_| fill() >= aim) {
-            let mut due = schedule.stores.iter_mut().filter(|(db, work)| is_meant(db) && work.has_step());
-            let Some((db, work)) = due.find(|(_, work)| work.is_gaining()) else { break };
-            self.step_pass(*db, work, URGENT_LOCK_WAIT);
+
+        let allowed_fill = if only.is_none() { self.fill_at(schedule.ceiling).max(1.0) } else { 1.0 };
+        for step in 0..OVERDUE_STEPS_MAX {
+            let fill = fill();
+            if fill < TIGHT_FILL || step >= STEPS_MAX && fill <= allowed_fill {
+                break;
+            }
+            if !self.step_urgently(&mut schedule, &is_meant, fill >= CRITICAL_FILL) {
+                break;
+            }
         }
+        self.publish_urgency(&schedule);
         schedule
     }
 
-    /// Tells writers from where on they have to help. After their help, they may use up what it has freed.
-    fn publish_urgency(&self, schedule: &Schedule, used_before_help: Option<u64>) {
+    /// False if nothing is left that a writer should wait for.
+    fn step_urgently(
+        &self,
+        schedule: &mut MutexGuard<'_, Schedule>,
+        is_meant: &dyn Fn(&u8) -> bool,
+        is_critical: bool,
+    ) -> bool {
+        let refuses = schedule.stores.iter().any(|(db, work)| is_meant(db) && !work.evicts);
+        if self.compressor.pending().long_bytes() > self.long_bytes_max(refuses) {
+            return is_critical && MutexGuard::unlocked(schedule, || self.compress_long_value());
+        }
+        let is_due = |work: &Work| work.has_step(true) && (work.is_gaining() || is_critical && !work.evicts);
+        let due = schedule.stores.iter_mut().filter(|(db, work)| is_meant(db) && work.is_on && is_due(work));
+        if let Some((db, work)) = due.max_by_key(|(_, work)| work.priority()) {
+            self.step(*db, work, true, URGENT_LOCK_WAIT);
+            return true;
+        }
+        is_critical && self.give_up_hot_values(schedule, is_meant)
+    }
+
+    /// Tells writers from where on they have to help.
+    fn publish_urgency(&self, schedule: &Schedule) {
         let Compression { urgent_above, may_gain, is_running, .. } = self;
-        is_running.store(
-            schedule
-                .stores
-                .values()
-                .any(|work| work.has_step() || work.is_on && work.surveys.is_unfinished()),
-            Relaxed,
-        );
+        let runs = |(db, work): (&u8, &Work)| {
+            work.has_step(self.lacks_room(*db, work)) || work.is_on && work.surveys.is_unfinished()
+        };
+        is_running.store(schedule.stores.iter().any(runs), Relaxed);
         for (db, work) in schedule.stores.iter().filter(|(_, work)| work.is_on) {
             may_gain[usize::from(*db)].store(work.is_gaining(), Relaxed);
+            self.compressor.of(*db).set_writes(work.writes());
         }
+        let has_reserve = |(db, work): (&u8, &Work)| {
+            work.is_on && !work.evicts && (work.has_step(true) || self.compressor.of(*db).all_hot_bytes() > 0)
+        };
         let limit = self.usage.limit();
-        let (urgent, critical) = (share(limit, URGENT_FILL), share(limit, CRITICAL_FILL));
-        let mut gaining = schedule.stores.values().filter(|work| work.is_gaining());
-        let above = match used_before_help.unwrap_or(urgent_above.load(Relaxed)) {
+        let above = match limit {
             _ if self.is_outdated() => 0,
-            _ if limit == 0 => u64::MAX,
+            0 => u64::MAX,
             _ if !schedule.is_tight => share(limit, review::START_FILL),
-            used if gaining.clone().any(Work::has_step) => used.clamp(urgent, critical),
-            _ if gaining.next().is_some() => critical,
+            _ if self.had_room(schedule) || schedule.stores.values().any(Work::is_gaining) => {
+                share(limit, TIGHT_FILL)
+            }
+            _ if schedule.stores.iter().any(has_reserve) => share(limit, CRITICAL_FILL),
             _ => u64::MAX,
         };
-        urgent_above.store(above, Relaxed);
+        // Every write reads it.
+        if urgent_above.load(Relaxed) != above {
+            urgent_above.store(above, Relaxed);
+        }
     }
 
-    fn step_pass(&self, db: u8, work: &mut Work, wait: Duration) {
-        let partitions = self.node.partition_locks().len();
-        let (mut cost, mut freed) = (0, 0);
-        while cost < STEP_COST && work.partitions_left > 0 {
-            let walked = self.recoding(PartitionId(work.partition), wait, |state| {
-                let before = state.store.data_bytes(db);
-                let walked = state.store.recompress(db, work.position, STEP_COST - cost);
-                freed += before.saturating_sub(state.store.data_bytes(db));
-                walked
-            });
-            let Some(walked) = walked else { return };
-            cost += walked.cost + LOCK_COST;
-            work.position = walked.next.unwrap_or(0);
-            if walked.next.is_none() {
-                work.partition = (work.partition + 1) % partitions;
-                work.partitions_left -= 1;
-            }
-        }
-        work.poor_steps =
-            if freed < (cost / POOR_SHARE) as u64 { work.poor_steps.saturating_add(1) } else { 0 };
-    }
-
-    fn review_hot_values(&self, schedule: &mut Schedule) {
-        let (wall, partitions) = (self.node.clock.wall(), self.node.partition_locks().len());
-        let mut cost = 0;
-        while let Some(id) = schedule.hot_cursor.filter(|_| cost < STEP_COST) {
-            self.recoding(id, Duration::ZERO, |state| {
-                for db in state.store.used_databases() {
-                    cost += state.store.review_hot_values(
-                        db,
-                        wall,
-                        STEP_COST.saturating_sub(cost).max(STEP_COST / 2),
-                    );
-                }
-            });
-            cost += LOCK_COST;
-            schedule.hot_cursor = (id.0 + 1 < partitions).then_some(PartitionId(id.0 + 1));
-        }
+    /// Starts what runs on another thread.
+    fn start_jobs(&self, schedule: MutexGuard<'_, Schedule>, now: Mono) {
+        self.start_surveys(schedule, now);
+        self.start_long_job();
     }
 
     /// `None` if the partition stays locked for longer than `wait`.

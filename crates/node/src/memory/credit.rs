@@ -265,7 +265,9 @@ impl Credits {
         holdings.of_primaries.extend(victims.map(|victims| (primary, (victims, now))));
         self.set_leeways(holdings, self.node.me(), limit);
         let used = self.usage.kept_bytes().saturating_sub(holdings.stale_bytes);
-        let used = if is_shrinking { Compression::expected(used, limit) } else { used };
+        // It compresses as the records come. What that will free is an estimate, so a quarter of it is held back.
+        let needed = used.saturating_sub(self.usage.reducible_bytes() / 4 * 3);
+        let used = if is_shrinking { Compression::expected(needed, limit) } else { needed };
         let evicting = holdings.of_primaries.values().filter(|(victims, _)| victims.bytes > 0).count() as u64;
         let most =
             if evicting > 0 || holdings.own.bytes > 0 { limit + limit / REFUSAL_LEEWAY_SHARE } else { limit };

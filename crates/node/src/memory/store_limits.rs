@@ -133,14 +133,13 @@ impl StoreLimits {
     /// The used share of a store's limit, if it has one and the map is known.
     pub(super) fn fill(&self, db: u8) -> Option<f64> {
         let quotas = self.quotas.lock();
-        let quota = quotas.by_database.get(&db)?;
-        Some((quota.others.used + self.usage_of(db).used) as f64 / quota.limit as f64)
+        Some(quotas.by_database.get(&db)?.fill(self.usage_of(db)))
     }
 
     /// A report for the other nodes, which must not evict for what this one is about to compress.
     fn encode_report(compression: &Compression, quotas: &Quotas, mut report: Report) -> Vec<u8> {
         for ((db, usage), quota) in report.usages.iter_mut().zip(quotas.by_database.values()) {
-            if compression.is_shrinking(*db) {
+            if compression.is_shrinking(*db, quota.fill(*usage)) {
                 usage.used = Compression::expected(usage.used, quota.limit / quota.primaries);
             }
         }
@@ -300,7 +299,7 @@ impl StoreLimits {
             let is_final = quotas.knows_all() || has_silent_node;
             for (db, quota) in &mut quotas.by_database {
                 quota.acknowledged = quota.told.used;
-                if is_final && !compression.is_shrinking(*db) {
+                if is_final && !compression.is_shrinking(*db, quota.fill(self.usage_of(*db))) {
                     quota.take_share(self.usage_of(*db));
                 }
             }

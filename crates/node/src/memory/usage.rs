@@ -143,6 +143,16 @@ impl Usage {
         self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
     }
 
+    /// About how much of that compression would free, if room were needed.
+    pub(crate) fn reducible_bytes(&self) -> u64 {
+        self.data.reducible_bytes.load(Relaxed)
+    }
+
+    /// What is left then. Whether more data fits depends on this.
+    pub(crate) fn needed_bytes(&self) -> u64 {
+        self.kept_bytes().saturating_sub(self.reducible_bytes())
+    }
+
     /// What is counted exactly, but in no partition.
     #[inline]
     fn bytes_beside_data(&self) -> u64 {
@@ -272,8 +282,8 @@ impl Usage {
         }
         let rest =
             self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
-        self.data.other_bytes.store(rest + self.bytes_beside_data(), Relaxed);
         self.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
+        self.data.other_bytes.store(self.overhead_bytes.load(Relaxed) + self.bytes_beside_data(), Relaxed);
         for queue in [&self.client_reservations, &self.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
             queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);

@@ -35,7 +35,7 @@ impl LimitEnforcer {
     pub(crate) fn has_work(&self, env: &Env) -> bool {
         let has_store_work =
             self.is_evicting_stores || (env.index == 0 && env.shared.store_rules.is_backfilling());
-        has_store_work || self.is_evicting || registers_keys(env)
+        has_store_work || self.is_evicting || registers_keys(env) || env.memory.compression.has_news()
     }
 
     /// Goes on with what commands had no time for.
@@ -47,6 +47,10 @@ impl LimitEnforcer {
         }
         if registers_keys(env) {
             env.memory.eviction.enrol();
+        }
+        if env.memory.compression.has_news() {
+            env.memory.compression.follow_partitions();
+            self.is_evicting = true;
         }
         if self.is_evicting {
             self.make_room(env, queues, Duration::ZERO);

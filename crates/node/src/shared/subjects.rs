@@ -295,6 +295,6 @@ impl Shared {
 
     /// What this node may hold, and how much of that is in use. The limit is 0 if there is none.
     pub fn memory_limit_and_use(&self) -> (u64, u64) {
-        (self.memory.usage.limit(), self.memory.usage.kept_bytes())
+        (self.memory.usage.limit(), self.memory.usage.needed_bytes())
     }
 }

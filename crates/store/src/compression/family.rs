@@ -1,11 +1,10 @@
 //! Which dictionary a value gets: that of the narrowest of its families that has one, within its store.
 
+use super::LONG_BYTES;
+use super::dictionary::{Codec, Dictionary};
 use super::frame::Plain;
-use super::zstd::{Dictionary, DictionaryTotals};
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use stdx::hash::{hash64, mix64};
 
 /// The family of all values of a store.
@@ -13,10 +12,10 @@ pub(super) const WHOLE_STORE: u64 = 0;
 
 /// The families of a value, the narrowest first: by key and content, by key, by content, and [`WHOLE_STORE`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct FamilyIds(pub(super) [u64; 4]);
+pub(super) struct FamilyIds(pub(super) [u64; 4]);
 
 impl FamilyIds {
-    pub(crate) fn of(key: &[u8], value: &Plain<'_>) -> FamilyIds {
+    pub(super) fn of(key: &[u8], value: &Plain<'_>) -> FamilyIds {
         let form = if value.form.is_string() { 0 } else { value.form as u64 };
         let by_key = key_words(key).fold(mix64(!form), hash64);
         let by_content = hash64(form, first_word(value));
@@ -49,113 +48,37 @@ fn first_word<'a>(value: &'a Plain<'_>) -> &'a [u8] {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Families {
     pub(super) dictionaries: BTreeMap<u64, Arc<Dictionary>>,
-    /// How often they were all dropped.
+    pub(crate) codec: Codec,
+    /// How often they were all dropped, and how often they have changed in any way.
     pub(super) generation: u64,
+    pub(super) version: u64,
 }
 
 impl Families {
+    pub(super) fn without_dictionaries(&self, codec: Codec) -> Families {
+        Families { dictionaries: BTreeMap::new(), codec, generation: self.generation + 1, ..*self }
+    }
+
     pub(super) fn family_of(&self, ids: FamilyIds) -> u64 {
         ids.0.into_iter().find(|id| self.dictionaries.contains_key(id)).unwrap_or(WHOLE_STORE)
     }
 
-    pub(crate) fn dictionary_of(&self, ids: FamilyIds) -> Option<&Arc<Dictionary>> {
+    pub(super) fn dictionary_of(&self, ids: FamilyIds) -> Option<&Arc<Dictionary>> {
         ids.0.iter().find_map(|id| self.dictionaries.get(id))
     }
-}
 
-/// What the partitions of a node share for one database.
-#[derive(Debug, Default)]
-pub struct StoreCompressor {
-    /// Whether values are compressed.
-    pub is_on: AtomicBool,
-    /// Shorter values stay plain. With 0, values are compressed even if they grow.
-    pub value_bytes_min: AtomicUsize,
-    /// The memory of the values that are plain because they are in frequent use.
-    pub hot_bytes: AtomicU64,
-    /// The limit of that.
-    pub hot_bytes_max: AtomicU64,
-    pub(crate) families: RwLock<Families>,
-}
-
-impl StoreCompressor {
-    /// Drops the dictionaries, and voids a training in progress. Each is freed with the last of its values.
-    pub fn drop_dictionaries(&self) {
-        let families = &mut *self.families.write();
-        families.dictionaries.clear();
-        families.generation += 1;
-    }
-
-    /// How often that has happened.
-    pub fn generation(&self) -> u64 {
-        self.families.read().generation
-    }
-
-    pub(crate) fn is_forced(&self) -> bool {
-        self.value_bytes_min.load(Relaxed) == 0
-    }
-
-    pub(crate) fn has_hot_room(&self, bytes: u64) -> bool {
-        self.hot_bytes.load(Relaxed) + bytes <= self.hot_bytes_max.load(Relaxed)
-    }
-}
-
-/// The same for all databases.
-#[derive(Debug)]
-pub struct Compressor {
-    stores: [OnceLock<Arc<StoreCompressor>>; 256],
-    pub(super) dictionaries: Arc<DictionaryTotals>,
-    pub(super) sample_bytes: AtomicU64,
-}
-
-impl Default for Compressor {
-    fn default() -> Compressor {
-        Compressor {
-            stores: [const { OnceLock::new() }; _],
-            dictionaries: Arc::default(),
-            sample_bytes: 0.into(),
-        }
-    }
-}
-
-impl Compressor {
-    /// The state of one database.
-    #[inline]
-    pub fn of(&self, db: u8) -> &Arc<StoreCompressor> {
-        self.stores[usize::from(db)].get_or_init(Arc::default)
-    }
-
-    /// The memory of the values that are plain because they are in frequent use.
-    pub fn hot_bytes(&self) -> u64 {
-        self.stores.iter().filter_map(OnceLock::get).map(|store| store.hot_bytes.load(Relaxed)).sum()
-    }
-
-    /// How many dictionaries there are, with those that only older values still have.
-    pub fn dictionaries(&self) -> u64 {
-        self.dictionaries.len.load(Relaxed)
-    }
-
-    /// Their memory.
-    #[inline]
-    pub fn dictionary_bytes(&self) -> u64 {
-        self.dictionaries.bytes.load(Relaxed)
-    }
-
-    /// The memory of the samples of a training in progress.
-    #[inline]
-    pub fn sample_bytes(&self) -> u64 {
-        self.sample_bytes.load(Relaxed)
+    /// The dictionary for the value of a key.
+    pub(crate) fn dictionary_for(&self, key: &[u8], value: &Plain<'_>) -> Option<&Arc<Dictionary>> {
+        self.dictionary_of(FamilyIds::of(key, value)).filter(|_| value.bytes.len() <= LONG_BYTES)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::frame::Form;
     use super::*;
 
     fn ids(key: &str, value: &str) -> [u64; 4] {
-        let value =
-            Plain { form: Form::String, was_large: false, memory_bytes: 0, bytes: value.as_bytes().into() };
-        FamilyIds::of(key.as_bytes(), &value).0
+        FamilyIds::of(key.as_bytes(), &Plain::of_string(value.as_bytes())).0
     }
 
     #[test]

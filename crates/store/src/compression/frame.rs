@@ -1,16 +1,19 @@
 //! The bytes of a compressed value in its record. Nothing on disk depends on them.
 //!
 //! ```text
-//! | dictionary (1) | form (1) | plain length (varint) | memory (varint): only of an object | zstd frame |
+//! | dictionary (1) | form and flags (1) | plain length | memory | fields | first field expiry | compressed bytes |
 //! ```
+//! The four numbers are varints. Only an object has its memory, only a hash its fields, and only one with TTLs the last.
 
 use super::CompressedTotals;
-use super::zstd::{self, Dictionary};
+use super::dictionary::{Codec, Dictionary};
 use crate::varint::{push_varint, split_varint};
 use std::borrow::Cow;
+use stdx::Wall;
 
 /// In the byte of the form: the plain record was a large one, as an undo log may expect it to be again.
 const WAS_LARGE: u8 = 0x80;
+const IS_LZ4: u8 = 0x40;
 /// A value is compressed only if that saves this share of it.
 const SAVED_SHARE_MIN: usize = 8;
 
@@ -24,45 +27,92 @@ pub(crate) enum Form {
     PackedJson,
     HashTable,
     JsonTree,
+    /// Hashes with TTLs on fields; Redis would have the first packed.
+    SmallExpiringHash,
+    ExpiringHash,
 }
 
 impl Form {
-    const ALL: [Form; 6] =
-        [Form::String, Form::RawString, Form::PackedHash, Form::PackedJson, Form::HashTable, Form::JsonTree];
+    pub(crate) const ALL: [Form; 8] = [
+        Form::String,
+        Form::RawString,
+        Form::PackedHash,
+        Form::PackedJson,
+        Form::HashTable,
+        Form::JsonTree,
+        Form::SmallExpiringHash,
+        Form::ExpiringHash,
+    ];
 
     pub(crate) fn is_string(self) -> bool {
         matches!(self, Form::String | Form::RawString)
     }
 
-    fn is_object(self) -> bool {
-        matches!(self, Form::HashTable | Form::JsonTree)
+    pub(crate) fn is_hash(self) -> bool {
+        matches!(self, Form::PackedHash | Form::HashTable) || self.has_ttls()
     }
+
+    pub(crate) fn is_object(self) -> bool {
+        matches!(self, Form::HashTable | Form::JsonTree) || self.has_ttls()
+    }
+
+    fn has_ttls(self) -> bool {
+        matches!(self, Form::SmallExpiringHash | Form::ExpiringHash)
+    }
+}
+
+/// What is known of a value without decompressing it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Summary {
+    /// What it takes in its plain form.
+    pub(crate) memory_bytes: usize,
+    /// Of a hash: its fields, due or not, and when the first is due.
+    pub(crate) fields: usize,
+    pub(crate) next_deadline: Option<Wall>,
 }
 
 /// A value as one run of bytes.
 pub(crate) struct Plain<'a> {
     pub(crate) form: Form,
     pub(crate) was_large: bool,
-    /// What it takes in its form.
-    pub(crate) memory_bytes: usize,
+    pub(crate) summary: Summary,
     pub(crate) bytes: Cow<'a, [u8]>,
 }
 
-impl Plain<'_> {
+impl<'a> Plain<'a> {
+    pub(crate) fn of_string(bytes: &'a [u8]) -> Plain<'a> {
+        let summary = Summary { memory_bytes: bytes.len(), ..Summary::default() };
+        Plain { form: Form::String, was_large: false, summary, bytes: bytes.into() }
+    }
+
+    pub(crate) fn into_owned(self) -> Plain<'static> {
+        Plain { bytes: self.bytes.into_owned().into(), ..self }
+    }
+
     /// Its bytes in a record, whose first is left for the number of the dictionary.
-    pub(crate) fn compressed(&self, dictionary: Option<&Dictionary>) -> Vec<u8> {
-        let mut stored = vec![0, self.form as u8 | if self.was_large { WAS_LARGE } else { 0 }];
+    pub(crate) fn compressed(&self, codec: Codec, dictionary: Option<&Dictionary>) -> Vec<u8> {
+        /// Enough for the header, and for what either codec may add.
+        const SPARE_BYTES: usize = 128;
+        let flags = if self.was_large { WAS_LARGE } else { 0 } | if codec == Codec::Lz4 { IS_LZ4 } else { 0 };
+        let mut stored = Vec::with_capacity(self.bytes.len() + self.bytes.len() / 128 + SPARE_BYTES);
+        stored.extend([0, self.form as u8 | flags]);
         push_varint(&mut stored, self.bytes.len());
         if self.form.is_object() {
-            push_varint(&mut stored, self.memory_bytes);
+            push_varint(&mut stored, self.summary.memory_bytes);
         }
-        zstd::compress(&self.bytes, dictionary, &mut stored);
+        if self.form.is_hash() {
+            push_varint(&mut stored, self.summary.fields);
+        }
+        if self.form.has_ttls() {
+            push_varint(&mut stored, self.summary.next_deadline.map_or(0, |at| at.0 as usize + 1));
+        }
+        codec.compress(&self.bytes, dictionary, &mut stored);
         stored
     }
 
     /// Whether this size is worth the time that reads then take.
     pub(crate) fn is_worth(&self, stored_len: usize) -> bool {
-        stored_len <= self.memory_bytes - self.memory_bytes / SAVED_SHARE_MIN
+        stored_len <= self.summary.memory_bytes - self.summary.memory_bytes / SAVED_SHARE_MIN
     }
 
     /// Whether it seems to be encrypted or compressed already. That takes a fortieth of the time of trying.
@@ -89,12 +139,26 @@ impl<'a> Frame<'a> {
     }
 
     pub(crate) fn form(self) -> Form {
-        Form::ALL[usize::from(self.0[1] & !WAS_LARGE)]
+        Form::ALL[usize::from(self.0[1] & !(WAS_LARGE | IS_LZ4))]
+    }
+
+    pub(crate) fn codec(self) -> Codec {
+        if self.0[1] & IS_LZ4 == 0 { Codec::Zstd } else { Codec::Lz4 }
+    }
+
+    pub(crate) fn summary(self) -> Summary {
+        self.parts().1
     }
 
     /// The memory of the plain value; for a string, its length.
     pub(crate) fn plain_bytes(self) -> usize {
-        self.parts().1
+        self.summary().memory_bytes
+    }
+
+    /// When the first field of a hash is due.
+    #[inline(never)]
+    pub(crate) fn next_deadline(self) -> Option<Wall> {
+        self.form().has_ttls().then(|| self.summary().next_deadline)?
     }
 
     pub(crate) fn totals(self) -> CompressedTotals {
@@ -106,15 +170,23 @@ impl<'a> Frame<'a> {
     }
 
     pub(crate) fn decompressed(self, dictionary: Option<&Dictionary>) -> Plain<'static> {
-        let (len, memory_bytes, compressed) = self.parts();
-        let bytes = zstd::decompress(compressed, len, dictionary).into();
-        Plain { form: self.form(), was_large: self.0[1] & WAS_LARGE != 0, memory_bytes, bytes }
+        let (len, summary, compressed) = self.parts();
+        let bytes = self.codec().decompress(compressed, len, dictionary).into();
+        Plain { form: self.form(), was_large: self.0[1] & WAS_LARGE != 0, summary, bytes }
     }
 
-    fn parts(self) -> (usize, usize, &'a [u8]) {
-        let number = |bytes| split_varint(bytes).expect("a frame has its sizes");
-        let (len, rest) = number(&self.0[2..]);
-        let (memory_bytes, rest) = if self.form().is_object() { number(rest) } else { (len, rest) };
-        (len, memory_bytes, rest)
+    #[inline]
+    fn parts(self) -> (usize, Summary, &'a [u8]) {
+        let (form, mut rest) = (self.form(), &self.0[2..]);
+        let mut number = || {
+            let value;
+            (value, rest) = split_varint(rest).expect("a frame has its sizes");
+            value
+        };
+        let len = number();
+        let memory_bytes = if form.is_object() { number() } else { len };
+        let fields = if form.is_hash() { number() } else { 0 };
+        let next_deadline = if form.has_ttls() { number().checked_sub(1) } else { None };
+        (len, Summary { memory_bytes, fields, next_deadline: next_deadline.map(|at| Wall(at as u64)) }, rest)
     }
 }

@@ -3,9 +3,10 @@
 //! It samples what is stored, not what is written. So the dictionaries depend on the data and not on its
 //! history, and a node that loads the same data comes to about the same size.
 
-use super::family::{Compressor, Families, FamilyIds, StoreCompressor, WHOLE_STORE};
+use super::dictionary::{Codec, Dictionary};
+use super::family::{Families, FamilyIds, WHOLE_STORE};
 use super::frame::{Frame, Plain};
-use super::zstd::{self, Dictionary};
+use super::{Compressor, StoreCompressor};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -53,8 +54,11 @@ pub(crate) enum SampledValue {
         is_hot: bool,
     },
     Compressed(Vec<u8>, Option<Arc<Dictionary>>),
-    /// Only its size.
-    Random(usize),
+    /// One that no dictionary helps, since it is long or random: its size, and about what that would be compressed.
+    Sized {
+        held_bytes: usize,
+        least_bytes: usize,
+    },
 }
 
 /// The values of a store.
@@ -70,8 +74,12 @@ pub struct Survey {
     pub has_trained: bool,
     /// A dictionary has come or gone, so all values have to be looked at.
     pub has_changed: bool,
-    /// Many values are larger than the current dictionaries would make them.
-    pub has_backlog: bool,
+    /// Many compressed values are larger than the current dictionaries would make them.
+    pub has_outdated: bool,
+    /// Many plain values could be compressed.
+    pub has_plain: bool,
+    /// About the memory that those would free, without the hot ones.
+    pub reducible_bytes: u64,
 }
 
 /// The sampled values of a family, scaled to the whole store.
@@ -120,11 +128,11 @@ impl Trainer {
         samples: &mut dyn Samples,
     ) -> Survey {
         let store = compressor.of(db);
-        let mut families = store.families.read().clone();
+        let mut families = Families::clone(&store.families());
         if std::mem::replace(&mut self.generation, families.generation) != families.generation {
             self.trials.clear();
         }
-        let (estimates, has_backlog) = estimate(&families, store, samples);
+        let (estimates, found) = estimate(&families, store, samples);
         self.trials.retain(|id, trial| {
             trial.turnover_left -= turnover;
             trial.ratio = trial.ratio.or(estimates.get(id).map(Estimate::ratio));
@@ -145,11 +153,10 @@ impl Trainer {
             families.dictionaries.extend(trained.map(|dictionary| (id, Arc::new(dictionary))));
         }
 
-        let current = &mut *store.families.write();
-        if current.generation == families.generation {
-            *current = families;
-        }
-        Survey { has_trained: due.is_some(), has_changed, has_backlog }
+        store.change_families(|now| {
+            (has_changed && now.generation == families.generation).then_some(families)
+        });
+        Survey { has_trained: due.is_some(), has_changed, ..found }
     }
 
     /// The largest family that is worth a trial.
@@ -203,30 +210,36 @@ fn candidates(families: &Families, ids: FamilyIds) -> impl Iterator<Item = u64> 
     ids.0.into_iter().take_while(move |id| *id != current).chain([current])
 }
 
-/// Every family that is or could be, and whether there is a backlog.
+/// Every family that is or could be, and what passes would gain.
 fn estimate(
     families: &Families,
     store: &StoreCompressor,
     samples: &mut dyn Samples,
-) -> (BTreeMap<u64, Estimate>, bool) {
+) -> (BTreeMap<u64, Estimate>, Survey) {
     let mut estimates: BTreeMap<u64, Estimate> = BTreeMap::new();
     let mut store_bytes = 0.0;
-    let (mut values, mut read_bytes, mut held_bytes, mut excess_bytes) = (0, 0, 0, 0);
+    let (mut values, mut read_bytes, mut held_bytes) = (0, 0, 0);
+    let (mut outdated_bytes, mut reducible_bytes) = (0, 0);
     let scale = samples.draw(&mut |sample| {
         values += 1;
         let held = sample.value.held_bytes();
         held_bytes += held;
+        if let SampledValue::Sized { least_bytes, .. } = sample.value {
+            reducible_bytes += held - least_bytes;
+        }
         if let Some((ids, plain)) = sample.read() {
-            let stored = sample.value.bytes_with(&plain, families.dictionary_of(ids), store);
+            let stored = sample.value.bytes_with(&plain, families.codec, families.dictionary_of(ids), store);
             read_bytes += plain.bytes.len();
             store_bytes += stored as f64;
-            if !matches!(sample.value, SampledValue::Plain { is_hot: true, .. }) {
-                excess_bytes += held.saturating_sub(stored);
+            match sample.value {
+                SampledValue::Plain { is_hot: false, .. } => reducible_bytes += held.saturating_sub(stored),
+                SampledValue::Compressed(..) => outdated_bytes += held.saturating_sub(stored),
+                SampledValue::Plain { is_hot: true, .. } | SampledValue::Sized { .. } => {}
             }
             for id in candidates(families, ids) {
                 let estimate = estimates.entry(id).or_default();
                 estimate.samples += 1;
-                estimate.plain_bytes += plain.memory_bytes as f64;
+                estimate.plain_bytes += plain.summary.memory_bytes as f64;
                 estimate.stored_bytes += stored as f64;
                 estimate.sources.insert(families.family_of(ids));
             }
@@ -238,7 +251,14 @@ fn estimate(
         estimate.stored_bytes *= scale;
         estimate.store_bytes = store_bytes * scale;
     }
-    (estimates, excess_bytes as f64 > held_bytes as f64 * GAIN_MIN)
+    let is_much = |bytes: usize| bytes as f64 > held_bytes as f64 * GAIN_MIN;
+    let found = Survey {
+        has_outdated: is_much(outdated_bytes),
+        has_plain: is_much(reducible_bytes),
+        reducible_bytes: (reducible_bytes as f64 * scale) as u64,
+        ..Survey::default()
+    };
+    (estimates, found)
 }
 
 /// A new dictionary for a family, if it pays on values that it has not seen.
@@ -271,6 +291,11 @@ fn train(
         go_on_if(values.len() < wanted_bytes)
     });
 
+    let compressed_len = |value: &[u8], dictionary: Option<&Dictionary>| {
+        let mut out = Vec::new();
+        families.codec.compress(value, dictionary, &mut out);
+        out.len() as f64
+    };
     let pays = |new: &Dictionary| {
         let before: f64 = tests.iter().map(|(value, old)| compressed_len(value, old.map(Arc::as_ref))).sum();
         let gain =
@@ -283,17 +308,11 @@ fn train(
             || store.is_forced() && gain > 0.0
     };
     let trained = (lens.len() >= SAMPLES_MIN)
-        .then(|| Dictionary::train(&values, &lens, size, &compressor.dictionaries));
+        .then(|| Dictionary::train(families.codec, &values, &lens, size, &compressor.dictionaries));
     let trained = trained.flatten().filter(pays);
     drop((values, tests));
     compressor.sample_bytes.store(0, Relaxed);
     trained
-}
-
-fn compressed_len(value: &[u8], dictionary: Option<&Dictionary>) -> f64 {
-    let mut out = Vec::new();
-    zstd::compress(value, dictionary, &mut out);
-    out.len() as f64
 }
 
 fn go_on_if(condition: bool) -> ControlFlow<()> {
@@ -305,7 +324,7 @@ impl Sample {
         let plain = match &self.value {
             SampledValue::Plain { value, .. } => Plain { bytes: (&*value.bytes).into(), ..*value },
             SampledValue::Compressed(stored, dictionary) => Frame(stored).decompressed(dictionary.as_deref()),
-            SampledValue::Random(_) => return None,
+            SampledValue::Sized { .. } => return None,
         };
         Some((FamilyIds::of(&self.key, &plain), plain))
     }
@@ -314,9 +333,9 @@ impl Sample {
 impl SampledValue {
     fn held_bytes(&self) -> usize {
         match self {
-            SampledValue::Plain { value, .. } => value.memory_bytes,
+            SampledValue::Plain { value, .. } => value.summary.memory_bytes,
             SampledValue::Compressed(stored, _) => stored.len(),
-            SampledValue::Random(bytes) => *bytes,
+            SampledValue::Sized { held_bytes, .. } => *held_bytes,
         }
     }
 
@@ -324,13 +343,15 @@ impl SampledValue {
     fn bytes_with(
         &self,
         plain: &Plain<'_>,
+        codec: Codec,
         dictionary: Option<&Arc<Dictionary>>,
         store: &StoreCompressor,
     ) -> usize {
-        if matches!(self, SampledValue::Compressed(_, own) if own.as_ref() == dictionary) {
+        if matches!(self, SampledValue::Compressed(stored, own) if own.as_ref() == dictionary && Frame(stored).codec() == codec)
+        {
             return self.held_bytes();
         }
-        let len = plain.compressed(dictionary.map(Arc::as_ref)).len();
-        if plain.is_worth(len) || store.is_forced() { len } else { plain.memory_bytes }
+        let len = plain.compressed(codec, dictionary.map(Arc::as_ref)).len();
+        if plain.is_worth(len) || store.is_forced() { len } else { plain.summary.memory_bytes }
     }
 }

@@ -7,8 +7,6 @@
 use ::zstd::zstd_safe::get_error_name;
 use ::zstd::zstd_safe::zstd_sys as sys;
 use std::ptr::{self, NonNull};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use sys::ZSTD_cParameter as Parameter;
 
 /// Frames have no magic number, size or dictionary id: the record has what is needed.
@@ -34,56 +32,44 @@ thread_local! {
     static CONTEXTS: Contexts = Contexts::new();
 }
 
-/// The dictionaries of a node that have not been freed.
-#[derive(Debug, Default)]
-pub(super) struct DictionaryTotals {
-    pub(super) len: AtomicU64,
-    pub(super) bytes: AtomicU64,
+/// The content of a dictionary for values that lie one after another, with these lengths. `None` if they are too few
+/// or too short.
+pub(super) fn train(values: &[u8], lens: &[usize], bytes_max: usize) -> Option<Vec<u8>> {
+    assert_eq!(lens.iter().sum::<usize>(), values.len());
+    let count = u32::try_from(lens.len()).ok()?;
+    let mut content = vec![0u8; bytes_max];
+    // SAFETY: the buffers are as long as it is told.
+    let len = unsafe {
+        sys::ZDICT_trainFromBuffer_fastCover(
+            content.as_mut_ptr().cast(),
+            bytes_max,
+            values.as_ptr().cast(),
+            lens.as_ptr(),
+            count,
+            TRAINING,
+        )
+    };
+    content.truncate(checked(len).ok()?);
+    content.shrink_to_fit();
+    Some(content)
 }
 
 /// A dictionary, prepared for both directions.
-pub(crate) struct Dictionary {
+pub(super) struct Prepared {
     for_compression: *const sys::ZSTD_CDict,
     for_decompression: *const sys::ZSTD_DDict,
     /// Both lie in these, and refer to the content.
     workspaces: [Vec<u64>; 2],
     content: Vec<u8>,
-    totals: Arc<DictionaryTotals>,
 }
 
 // SAFETY: it owns what the pointers lead to, and zstd only reads a prepared dictionary.
-unsafe impl Send for Dictionary {}
+unsafe impl Send for Prepared {}
 // SAFETY: likewise.
-unsafe impl Sync for Dictionary {}
+unsafe impl Sync for Prepared {}
 
-impl Dictionary {
-    /// Trains on values that lie one after another, with these lengths. `None` if they are too few or too short.
-    pub(super) fn train(
-        values: &[u8],
-        lens: &[usize],
-        bytes_max: usize,
-        totals: &Arc<DictionaryTotals>,
-    ) -> Option<Dictionary> {
-        assert_eq!(lens.iter().sum::<usize>(), values.len());
-        let count = u32::try_from(lens.len()).ok()?;
-        let mut content = vec![0u8; bytes_max];
-        // SAFETY: the buffers are as long as it is told.
-        let len = unsafe {
-            sys::ZDICT_trainFromBuffer_fastCover(
-                content.as_mut_ptr().cast(),
-                bytes_max,
-                values.as_ptr().cast(),
-                lens.as_ptr(),
-                count,
-                TRAINING,
-            )
-        };
-        content.truncate(checked(len).ok()?);
-        content.shrink_to_fit();
-        Dictionary::prepare(content, totals)
-    }
-
-    fn prepare(content: Vec<u8>, totals: &Arc<DictionaryTotals>) -> Option<Dictionary> {
+impl Prepared {
+    pub(super) fn new(content: Vec<u8>) -> Option<Prepared> {
         const BY_REFERENCE: sys::ZSTD_dictLoadMethod_e = sys::ZSTD_dictLoadMethod_e::ZSTD_dlm_byRef;
         const TRAINED: sys::ZSTD_dictContentType_e = sys::ZSTD_dictContentType_e::ZSTD_dct_fullDict;
         let (start, len) = (content.as_ptr().cast(), content.len());
@@ -116,41 +102,12 @@ impl Dictionary {
             )
         };
 
-        let dictionary = Dictionary {
-            for_compression,
-            for_decompression,
-            workspaces,
-            content,
-            totals: Arc::clone(totals),
-        };
-        totals.len.fetch_add(1, Relaxed);
-        totals.bytes.fetch_add(dictionary.memory_bytes(), Relaxed);
-        (!for_compression.is_null() && !for_decompression.is_null()).then_some(dictionary)
+        let is_prepared = !for_compression.is_null() && !for_decompression.is_null();
+        is_prepared.then_some(Prepared { for_compression, for_decompression, workspaces, content })
     }
 
-    pub(super) fn memory_bytes(&self) -> u64 {
-        (self.content.len() + self.workspaces.iter().map(|it| size_of_val(&**it)).sum::<usize>()) as u64
-    }
-}
-
-impl Drop for Dictionary {
-    fn drop(&mut self) {
-        self.totals.len.fetch_sub(1, Relaxed);
-        self.totals.bytes.fetch_sub(self.memory_bytes(), Relaxed);
-    }
-}
-
-/// Each is equal only to itself.
-impl PartialEq for Dictionary {
-    fn eq(&self, other: &Dictionary) -> bool {
-        ptr::eq(self, other)
-    }
-}
-
-/// Without the content, which is users' data.
-impl std::fmt::Debug for Dictionary {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(out, "Dictionary({} bytes)", self.content.len())
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.content.len() + self.workspaces.iter().map(|it| size_of_val(&**it)).sum::<usize>()
     }
 }
 
@@ -193,7 +150,7 @@ impl Drop for Contexts {
 }
 
 /// Appends the compressed form of `plain`.
-pub(super) fn compress(plain: &[u8], dictionary: Option<&Dictionary>, out: &mut Vec<u8>) {
+pub(super) fn compress(plain: &[u8], dictionary: Option<&Prepared>, out: &mut Vec<u8>) {
     out.reserve(::zstd::zstd_safe::compress_bound(plain.len()));
     let dictionary = dictionary.map_or(ptr::null(), |it| it.for_compression);
     // SAFETY: the context is this thread's, and forgets the dictionary of the last call before it reads any.
@@ -212,27 +169,24 @@ pub(super) fn compress(plain: &[u8], dictionary: Option<&Dictionary>, out: &mut 
     });
 }
 
-/// The `len` bytes that [`compress`] was given.
-pub(super) fn decompress(compressed: &[u8], len: usize, dictionary: Option<&Dictionary>) -> Vec<u8> {
-    /// zstd copies in wide steps only while they cannot pass the end of the buffer.
-    const SLACK_BYTES: usize = 64;
-    let mut plain = Vec::<u8>::with_capacity(len + SLACK_BYTES);
+/// Appends what [`compress`] was given. `out` must have room for it.
+pub(super) fn decompress(compressed: &[u8], dictionary: Option<&Prepared>, out: &mut Vec<u8>) {
     let dictionary = dictionary.map_or(ptr::null(), |it| it.for_decompression);
-    // SAFETY: the context is this thread's. zstd writes within the capacity, and says how much.
+    // SAFETY: the context is this thread's. zstd writes within the spare capacity, and says how much.
     CONTEXTS.with(|contexts| unsafe {
-        let context = contexts.decompression.as_ptr();
-        let written = sys::ZSTD_decompress_usingDDict(
+        let (context, spare) = (contexts.decompression.as_ptr(), out.spare_capacity_mut());
+        // zstd takes a dictionary other than its last for cold. It would prefetch all of it, and use a slower decoder.
+        checked(sys::ZSTD_decompressBegin_usingDDict(context, dictionary)).expect("it is prepared");
+        let len = sys::ZSTD_decompress_usingDDict(
             context,
-            plain.as_mut_ptr().cast(),
-            plain.capacity(),
+            spare.as_mut_ptr().cast(),
+            spare.len(),
             compressed.as_ptr().cast(),
             compressed.len(),
             dictionary,
         );
-        assert_eq!(checked(written), Ok(len), "a value keeps its dictionary");
-        plain.set_len(len);
+        out.set_len(out.len() + checked(len).expect("a value keeps its dictionary"));
     });
-    plain
 }
 
 fn checked(result: usize) -> Result<usize, &'static str> {

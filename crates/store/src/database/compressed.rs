@@ -4,23 +4,32 @@
 //! is in the table, or as a [`SavedValue`].
 
 use super::Database;
+use crate::compression::dictionary::Dictionary;
 use crate::compression::frame::{Frame, Plain};
-use crate::compression::zstd::Dictionary;
-use crate::compression::{CompressedTotals, StoreCompressor};
+use crate::compression::{CompressedTotals, Reuse, StoreCompressor};
 use crate::hot_values::HotValues;
 use crate::key_record::KeyRecord;
 use crate::locator::Locator;
 use crate::plain_record::rebuilt;
 use elsa::FrozenVec;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use stdx::PartitionId;
 use stdx::hash::hash64;
 
-/// What a database has from its first compressed value on.
+/// A shorter value is decompressed in about the time of any command on it.
+const PART_BYTES_MIN: usize = 2 * 1024;
+
+/// What a database has from its first compressed, queued or hot value on.
 pub(super) struct CompressedValues {
     /// By number, with the count of its values. `None` is compression without a dictionary.
     dictionaries: Vec<(Option<Arc<Dictionary>>, u64)>,
     pub(super) totals: CompressedTotals,
     pub(super) hot: HotValues,
+    /// The values that were written last, the oldest first, by hash and size; and the sum of the sizes.
+    pub(super) written: VecDeque<(u64, u32)>,
+    pub(super) written_bytes: u64,
+    is_forced: bool,
     /// Plain copies of the collections that readers have borrowed.
     lent: FrozenVec<Box<KeyRecord>>,
 }
@@ -32,13 +41,21 @@ impl std::fmt::Debug for CompressedValues {
 }
 
 impl CompressedValues {
-    pub(super) fn new(store: &Arc<StoreCompressor>) -> Box<CompressedValues> {
+    pub(super) fn new(store: &Arc<StoreCompressor>, partition: PartitionId) -> Box<CompressedValues> {
         Box::new(CompressedValues {
             dictionaries: Vec::new(),
             totals: CompressedTotals::default(),
-            hot: HotValues::new(store),
+            hot: HotValues::new(store, partition),
+            written: VecDeque::new(),
+            written_bytes: 0,
+            is_forced: store.is_forced(),
             lent: FrozenVec::new(),
         })
+    }
+
+    /// What the use of a part of so large a value counts as. Tests want their values compressed all the same.
+    pub(super) fn reuse_of_part(&self, bytes: usize) -> Reuse {
+        if bytes >= PART_BYTES_MIN && !self.is_forced { Reuse::Part } else { Reuse::Whole }
     }
 
     /// Counts a new value, and writes the number of its dictionary into it. `None` if no number is free.
@@ -104,21 +121,26 @@ impl Database {
         let Some(frame) = record.frame() else { return record };
         let lent = &self.values().lent;
         lent.last().filter(|last| last.has_key(record.key())).unwrap_or_else(|| {
-            self.count_read(record);
             lent.push_get(Box::new(rebuilt(record, &self.decompressed(frame), self.hash_seed)))
         })
     }
 
+    /// Frees the plain copies, unless there is only one of this key: a script may read it again and again.
     #[inline]
-    pub(crate) fn free_lent(&mut self) {
-        if let Some(values) = &mut self.compressed {
-            values.lent.as_mut().clear();
+    pub(crate) fn free_lent(&mut self, but: Option<&[u8]>) {
+        if let Some(values) = &mut self.compressed
+            && let lent = values.lent.as_mut()
+            && !matches!((&lent[..], but), ([only], Some(key)) if only.has_key(key))
+        {
+            lent.clear();
         }
     }
 
     /// Notes that a client reads this compressed value.
-    pub(crate) fn count_read(&self, record: &KeyRecord) {
-        self.values().hot.count_read(hash64(self.hash_seed, record.key()));
+    pub(crate) fn count_read(&self, record: &KeyRecord, is_whole: bool) {
+        let (values, bytes) = (self.values(), record.logical_bytes());
+        let reuse = if is_whole { Reuse::Whole } else { values.reuse_of_part(bytes) };
+        values.hot.count_read(hash64(self.hash_seed, record.key()), reuse, bytes);
     }
 
     /// `None` if the record is plain.

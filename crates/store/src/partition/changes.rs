@@ -28,8 +28,10 @@ pub(super) enum Notice<'a> {
 /// How a key changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum KeyChange<'a> {
-    /// Its value is set or changed.
+    /// Its value is set.
     Value,
+    /// A part of its string or collection is changed.
+    Part,
     /// Its filter or JSON document is changed in place.
     Edit,
     Expiry,
@@ -42,6 +44,14 @@ pub(super) enum KeyChange<'a> {
     Rollback,
 }
 
+impl KeyChange<'_> {
+    /// Whether a client has set or changed the value.
+    #[inline]
+    pub(super) fn is_of_value(self) -> bool {
+        matches!(self, KeyChange::Value | KeyChange::Part | KeyChange::Edit)
+    }
+}
+
 impl<'a> Notice<'a> {
     /// `None` if the effect changes no stored key.
     #[inline(always)]
@@ -52,6 +62,10 @@ impl<'a> Notice<'a> {
             Effect::ExpireAt { .. } => KeyChange::Expiry,
             Effect::SetAttributes { attributes, .. } => KeyChange::Attributes(attributes),
             _ if effect.needs_whole_value() => KeyChange::Edit,
+            Effect::Splice { .. }
+            | Effect::PutElements { .. }
+            | Effect::DropElements { .. }
+            | Effect::ExpireFields { .. } => KeyChange::Part,
             _ => KeyChange::Value,
         };
         Some(Notice::Key { db: effect.db(), key: effect.key()?, at, change })
@@ -79,10 +93,8 @@ impl Partition {
                 if let Some(len) = len {
                     self.note_for_indexes(db, key, len);
                 }
-                if self.compressor.is_some()
-                    && matches!(how, KeyChange::Value | KeyChange::Edit | KeyChange::Rollback)
-                {
-                    self.compress_written(db, key, at);
+                if self.compression.is_some() && (how.is_of_value() || matches!(how, KeyChange::Rollback)) {
+                    self.place_written(db, key, at, !matches!(how, KeyChange::Value));
                 }
                 if self.hooks.is_attached() {
                     self.note_change(db, key, at, how, tracked);
@@ -109,7 +121,7 @@ impl Partition {
         let has_observers = self.has_checkpoints()
             || self.probes.is_some()
             || self.hooks.is_attached()
-            || self.compressor.is_some()
+            || self.compression.is_some()
             || !self.indexed.is_empty();
         let is_copying = self.incoming.is_some() || !self.outgoing.is_empty();
         self.has_slow_writes.set(has_observers || is_copying || self.is_recording || self.has_invalidations);

@@ -67,7 +67,10 @@ impl Partition {
     /// As [`Partition::expired_fields`], for one hash.
     pub fn expired_fields_of(&self, db: u8, key: &[u8], now: Wall, budget: usize) -> Option<DueFields> {
         let hash = self.hash(key);
-        let fields = expiring_hash(self.database(db)?.table().find(hash.into(), key)?)?;
+        let database = self.database(db)?;
+        let record = database.table().find(hash.into(), key)?;
+        next_field_deadline(record).filter(|at| *at <= now)?;
+        let fields = expiring_hash(database.lend_plain(record))?;
         let due: Vec<Vec<u8>> = fields.due(now).take(budget).map(<[u8]>::to_vec).collect();
         let is_all = due.len() == fields.fields().len();
         (!due.is_empty()).then(|| DueFields { db, key: key.to_vec(), hash, fields: due, is_all })

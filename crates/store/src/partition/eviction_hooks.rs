@@ -341,7 +341,7 @@ impl Partition {
             let record = self.database(db).and_then(|database| database.table().find(at, key));
             let Some(record) = record else { return };
             hooks.inserted(db, at.hash(), record);
-        } else if hooks.is_sampled(at.hash()) && matches!(change, KeyChange::Value | KeyChange::Edit) {
+        } else if hooks.is_sampled(at.hash()) && change.is_of_value() {
             hooks.access_clock.note(Note::Written(token));
         }
     }

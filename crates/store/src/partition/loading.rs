@@ -136,7 +136,7 @@ impl Partition {
         let is_it = |sent: &Sent| sent.db == db && sent.key == key;
         let mut all = self.outgoing.0.borrow_mut();
         match change {
-            KeyChange::Value | KeyChange::Removal => all.retain(|sent| !is_it(sent)),
+            KeyChange::Value | KeyChange::Part | KeyChange::Removal => all.retain(|sent| !is_it(sent)),
             KeyChange::Edit if let Some(record) = self.record(db, key) => {
                 let plain = self.plain_copy(db, record);
                 let record = plain.as_ref().unwrap_or(record);

@@ -52,6 +52,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/stdx/src/heap/tests.rs",
     "crates/stdx/src/prefetch.rs",
     "crates/search/src/vector/distance.rs",
+    "crates/store/src/compression/lz4.rs",
     "crates/store/src/compression/zstd.rs",
     "crates/store/src/record.rs",
     "crates/store/src/record/alias.rs",

@@ -1,29 +1,41 @@
 //! Turns the compression of each store on and off by its rule and its fill, and gives hot values their memory.
 
-use super::{Compression, Schedule, Work, share};
+use super::work::{Work, reducible_bytes};
+use super::{CRITICAL_FILL, Compression, LOCK_WAIT, Schedule, TIGHT_FILL, share};
 use cluster::{ClusterMap, Role};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::stores::{Compression as Mode, Stores};
-use stdx::{DatabaseSet, Mono, NodeId, PartitionId};
-use store::compression::CompressedTotals;
+use stdx::{DatabaseSet, Mono, NodeId};
+use store::compression::{Codec, CompressedTotals, Reuse, Writes};
 use store::eviction::{Policy, Scope};
 
+/// The time between reviews grows by a period for so many tables, of which a database has one in each partition.
 const REVIEW_PERIOD: Duration = Duration::from_millis(100);
-/// `auto` begins at this share of a limit, and ends when the data would fill less than the second uncompressed.
+const TABLES_PER_PERIOD: u32 = 4_096;
+/// Without writes, there is a review only if the usage has changed by this share.
+const CHANGED_SHARE: u64 = 256;
+/// `auto` trains dictionaries from this share of a limit on, and ends when the data would fill less than the second
+/// uncompressed.
 pub(super) const START_FILL: f64 = 0.6;
 const STOP_FILL: f64 = 0.4;
+/// Below this fill, values stay plain again when they are written.
+pub(super) const ROOMY_FILL: f64 = 0.8;
 /// Values are made plain again only if they then fill no more than this.
 const PLAIN_FILL_MAX: f64 = 0.875;
 
-/// Hot values may take this share of what is free below `HOT_FILL_MAX`, but no more than all others and a minimum.
-const HOT_SHARE_OF_FREE: f64 = 1.0 / 3.0;
-const HOT_FILL_MAX: f64 = 0.98;
+/// Hot values may take a share of what cold ones leave free, but those that are used whole no more than the cold ones and this.
 const HOT_BYTES_MIN: u64 = 1 << 20;
-/// A full cache evicts cold keys for this share of its limit.
-const HOT_SHARE_OF_CACHE: f64 = 1.0 / 16.0;
+
+/// That share, and the share of its limit for which a full cache evicts cold keys.
+fn hot_shares(reuse: Reuse) -> (f64, f64) {
+    match reuse {
+        Reuse::Whole => (1.0 / 4.0, 1.0 / 32.0),
+        Reuse::Part => (1.0 / 2.0, 1.0 / 3.0),
+    }
+}
 
 /// The directives and the rules of stores. They are known before a restart loads its data, unlike the routing.
 #[derive(Clone, Default, PartialEq)]
@@ -63,6 +75,10 @@ impl Rules {
         self.stores.of_db(db).and_then(|store| store.rules.compression).or(self.mode).unwrap_or(Mode::No)
     }
 
+    fn evicts_any_of(&self, db: u8) -> bool {
+        self.stores.of_db(db).and_then(|it| Policy::of_store(&it.rules)).map_or(self.evicts_any, evicts_any)
+    }
+
     /// Whether the partitions have to be looked at while nothing is compressed.
     fn may_begin(&self, is_tight: bool) -> bool {
         let may_begin = |mode, is_limited| mode == Mode::Always || mode == Mode::Auto && is_limited;
@@ -84,7 +100,8 @@ pub(super) struct Held {
     pub(super) keys: u64,
     pub(super) bytes: u64,
     pub(super) writes: u64,
-    compressed: CompressedTotals,
+    pub(super) compressed: CompressedTotals,
+    tables: u32,
 }
 
 /// The used share of a limit: as it is, and without compression. 0 without a limit.
@@ -105,6 +122,18 @@ impl Fill {
 }
 
 impl Compression {
+    /// A node at rest looks at no partition.
+    pub(super) fn review_if_changed(&self, schedule: &mut Schedule, now: Mono) {
+        let change = self.usage.kept_bytes().abs_diff(schedule.reviewed_bytes);
+        let is_changed =
+            self.compressor.pending().take_use() || change > schedule.reviewed_bytes / CHANGED_SHARE;
+        if is_changed || self.is_outdated() || self.is_running() || !schedule.is_attached {
+            self.review(schedule, now, LOCK_WAIT);
+        } else {
+            schedule.review_at = now + REVIEW_PERIOD;
+        }
+    }
+
     /// Changes nothing if a partition stays locked for longer than `wait`.
     pub(super) fn review(&self, schedule: &mut Schedule, now: Mono, wait: Duration) {
         schedule.review_at = now + REVIEW_PERIOD;
@@ -113,40 +142,62 @@ impl Compression {
         let used = self.usage.kept_bytes();
         let of_limit = |bytes: u64| if rules.limit == 0 { 0.0 } else { bytes as f64 / rules.limit as f64 };
         if !schedule.is_attached && !rules.may_begin(of_limit(used) >= START_FILL) {
-            schedule.is_tight = of_limit(used) >= START_FILL;
+            (schedule.is_tight, schedule.reviewed_bytes) = (of_limit(used) >= START_FILL, used);
             self.may_gain.iter().for_each(|it| it.store(false, Relaxed));
-            return self.publish_urgency(schedule, None);
+            return self.publish_urgency(schedule);
         }
         let Some(held) = self.held_by_database(wait) else {
             self.is_outdated.fetch_or(was_outdated, Relaxed);
-            return;
+            return self.compressor.pending().note_use();
         };
+        let periods = held.values().map(|it| it.tables).sum::<u32>() / TABLES_PER_PERIOD + 1;
+        (schedule.review_at, schedule.reviewed_bytes) = (now + REVIEW_PERIOD * periods, used);
 
         let saved: u64 = held.values().map(|it| it.compressed.saved_bytes()).sum();
         let of_node = Fill { stored: of_limit(used), plain: of_limit(used + saved) };
         if was_outdated || !schedule.is_tight {
-            schedule.ceiling = used + share(rules.limit, 1.0 - HOT_FILL_MAX);
+            schedule.ceiling = used + share(rules.limit, 1.0 - CRITICAL_FILL);
         }
         schedule.is_tight = of_node.is_tight(schedule.is_tight);
-        let mut is_any_on = false;
+        let (mut is_any_on, mut reducible) = (false, 0);
         for db in DatabaseSet::ALL.iter() {
             let held = held.get(&db).copied().unwrap_or_default();
-            let fill = of_node.max(self.fill_of_store(&rules, db, held));
-            is_any_on |= self.review_store(schedule, &rules, db, held, fill);
+            is_any_on |= self.review_store(schedule, &rules, db, held, of_node);
+            let saved_share =
+                schedule.stores.get(&db).filter(|it| it.has_plain_values()).map_or(0.0, |it| it.saved_share);
+            self.saved_shares[usize::from(db)].store((saved_share as f32).to_bits(), Relaxed);
+            reducible += reducible_bytes(held.bytes, held.compressed, saved_share);
         }
+        self.usage.data.reducible_bytes.store(reducible, Relaxed);
 
         self.attach_compressor(schedule, is_any_on || !schedule.stores.is_empty());
-        self.publish_urgency(schedule, None);
+        self.publish_urgency(schedule);
     }
 
     /// Returns whether the database compresses.
-    fn review_store(&self, schedule: &mut Schedule, rules: &Rules, db: u8, held: Held, fill: Fill) -> bool {
-        let store = self.compressor.of(db);
-        let mode = rules.mode_of(db);
-        let is_on = mode == Mode::Always || mode == Mode::Auto && fill.is_tight(store.is_on.load(Relaxed));
+    fn review_store(
+        &self,
+        schedule: &mut Schedule,
+        rules: &Rules,
+        db: u8,
+        held: Held,
+        of_node: Fill,
+    ) -> bool {
+        let (store, mode, partitions) =
+            (self.compressor.of(db), rules.mode_of(db), self.node.partition_locks().len());
+        let of_store = self.fill_of_store(rules, db, held);
+        let fill = of_store.map_or(of_node, |(_, fill)| of_node.max(fill));
+        let is_on = mode == Mode::Always || mode == Mode::Auto && fill.is_tight(store.is_on());
+        let (is_eager, evicts) = (mode == Mode::Always, rules.evicts_any_of(db) && !self.node.is_standby());
         store.value_bytes_min.store(rules.value_bytes_min, Relaxed);
-        store.is_on.store(is_on, Relaxed);
-        self.may_gain[usize::from(db)].store(mode == Mode::Auto && !is_on, Relaxed);
+        // A cache compresses every write for ever, and size costs it only its coldest keys.
+        store.set_codec(if evicts && !is_eager { Codec::Lz4 } else { Codec::Zstd });
+        if !is_on || held.keys == 0 {
+            let of_new =
+                if is_eager || fill.stored >= ROOMY_FILL { Writes::Compressed } else { Writes::Plain };
+            store.set_writes(if is_on { of_new } else { Writes::Ignored });
+            self.may_gain[usize::from(db)].store(mode == Mode::Auto, Relaxed);
+        }
         if (if is_on { held.keys } else { held.compressed.keys }) == 0 {
             if schedule.stores.remove(&db).is_some() {
                 store.drop_dictionaries();
@@ -155,45 +206,52 @@ impl Compression {
         }
 
         let work = schedule.stores.entry(db).or_default();
-        if work.is_on != is_on {
-            *work = Work { is_on, ..Work::default() };
+        let is_new = (work.is_on, work.is_eager) != (is_on, is_eager);
+        if is_new {
+            *work = Work::default();
         }
-        if is_on {
-            work.surveys.note(held, store.generation());
-            let evicts = rules
-                .stores
-                .of_db(db)
-                .and_then(|it| Policy::of_store(&it.rules))
-                .map_or(rules.evicts_any, evicts_any);
-            if !evicts && fill.stored >= super::URGENT_FILL {
-                work.surveys.hurry(self.node.clock.mono());
+        (work.is_on, work.is_eager, work.evicts) = (is_on, is_eager, evicts);
+        work.fill_of_copies = of_store.map(|(of_copies, _)| of_copies);
+        if !is_on {
+            if fill.plain > PLAIN_FILL_MAX {
+                work.update.end();
+            } else if !work.update.is_unfinished() {
+                work.update.begin(partitions);
             }
-            let hot_bytes = store.hot_bytes.load(Relaxed);
-            store.hot_bytes_max.store(
-                hot_bytes_max(held.bytes, hot_bytes, fill.stored, evicts && !self.node.is_standby()),
-                Relaxed,
-            );
-        } else if fill.plain > PLAIN_FILL_MAX {
-            work.partitions_left = 0;
-        } else if work.partitions_left == 0 {
-            work.begin_pass(self.node.partition_locks().len());
+            return false;
         }
-        is_on
+
+        if is_new || !is_eager && fill.stored < ROOMY_FILL {
+            work.expect_plain_values(partitions);
+        }
+        work.surveys.note(held, store.generation());
+        if !evicts && fill.stored >= TIGHT_FILL {
+            work.surveys.hurry(self.node.clock.mono());
+        }
+        let saved_share = if work.has_plain_values() { work.saved_share } else { 0.0 };
+        let spare_bytes = store.all_hot_bytes() + reducible_bytes(held.bytes, held.compressed, saved_share);
+        for reuse in Reuse::ALL {
+            store
+                .set_hot_bytes_max(reuse, hot_bytes_max(reuse, held.bytes, spare_bytes, fill.stored, evicts));
+        }
+        let is_contended =
+            Reuse::ALL.iter().any(|reuse| !store.has_hot_room(*reuse, store.hot_bytes(*reuse)));
+        if store.all_hot_bytes() > 0 && (is_contended || self.lacks_room(db, work)) {
+            schedule.hot_cursor.get_or_insert_default();
+        }
+        true
     }
 
-    /// A node that is loading, joining or only a replica goes by its own part of the store.
-    fn fill_of_store(&self, rules: &Rules, db: u8, held: Held) -> Fill {
-        let Some(store) = rules.stores.of_db(db).filter(|it| it.rules.maxmemory > 0) else {
-            return Fill::default();
-        };
+    /// If the store has a limit: how much of this node's part of it the copies here fill, and its fill. A node that is
+    /// loading, joining or only a replica goes by the first.
+    fn fill_of_store(&self, rules: &Rules, db: u8, held: Held) -> Option<(f64, Fill)> {
+        let store = rules.stores.of_db(db).filter(|it| it.rules.maxmemory > 0)?;
         let own_limit =
             store.rules.maxmemory as f64 * if store.home.is_some() { 1.0 } else { rules.held_share };
         let own = held.bytes as f64 / own_limit;
         let stored = self.store_limits.fill(db).unwrap_or(own);
-        Fill {
-            stored,
-            plain: stored.max(own) * (1.0 + held.compressed.saved_bytes() as f64 / held.bytes.max(1) as f64),
-        }
+        let plain = stored.max(own) * (1.0 + held.compressed.saved_bytes() as f64 / held.bytes.max(1) as f64);
+        Some((own, Fill { stored: stored.max(own), plain }))
     }
 
     fn held_by_database(&self, wait: Duration) -> Option<BTreeMap<u8, Held>> {
@@ -204,7 +262,8 @@ impl Compression {
                 let held = all.entry(db).or_default();
                 held.keys += store.len(db);
                 held.bytes += store.data_bytes(db);
-                held.writes += store.take_write_count(db);
+                held.writes += store.tidy_compression(db);
+                held.tables += 1;
                 held.compressed += store.compressed_totals(db);
             }
         }
@@ -216,20 +275,22 @@ impl Compression {
         let is_needed = is_needed && locks.len() > 0;
         if std::mem::replace(&mut schedule.is_attached, is_needed) != is_needed {
             let compressor = is_needed.then_some(&self.compressor);
-            locks.iter().for_each(|handle| handle.state.lock().store.set_compressor(compressor));
+            locks.iter().for_each(|handle| handle.state.lock().store.set_compressor(compressor, handle.id));
         }
-        schedule.hot_cursor = is_needed.then(|| schedule.hot_cursor.unwrap_or(PartitionId(0)));
+        schedule.hot_cursor = schedule.hot_cursor.filter(|_| is_needed);
     }
 }
 
-/// The memory for the hot values of a store that has `bytes`, `hot_bytes` of them hot.
-fn hot_bytes_max(bytes: u64, hot_bytes: u64, fill: f64, evicts: bool) -> u64 {
-    let cold_bytes = bytes.saturating_sub(hot_bytes);
+/// The memory for the hot values of a store that has `bytes`, of which `spare_bytes` are hot or need not be plain.
+fn hot_bytes_max(reuse: Reuse, bytes: u64, spare_bytes: u64, fill: f64, evicts: bool) -> u64 {
+    let (of_free, of_cache) = hot_shares(reuse);
+    let cold_bytes = bytes.saturating_sub(spare_bytes);
     // All stores together have the limit, each in proportion to its size.
     let own_limit = bytes as f64 / fill;
-    let free = HOT_FILL_MAX - cold_bytes as f64 / own_limit;
-    let hot_share = (free * HOT_SHARE_OF_FREE).max(if evicts { HOT_SHARE_OF_CACHE } else { 0.0 });
-    ((own_limit * hot_share) as u64).min(cold_bytes + HOT_BYTES_MIN)
+    let free = TIGHT_FILL - cold_bytes as f64 / own_limit;
+    let hot_share = (free * of_free).max(if evicts { of_cache } else { 0.0 });
+    let most = if reuse == Reuse::Part { u64::MAX } else { cold_bytes + HOT_BYTES_MIN };
+    ((own_limit * hot_share) as u64).min(most)
 }
 
 #[cfg(test)]
@@ -239,9 +300,13 @@ mod tests {
     #[test]
     fn hot_values_give_way_unless_the_store_is_a_cache() {
         const MB: u64 = 1 << 20;
-        assert_eq!(hot_bytes_max(160 * MB, 0, 1.0, true), 10 * MB);
-        assert_eq!(hot_bytes_max(160 * MB, MB, 1.0, false), 0);
-        assert_eq!(hot_bytes_max(80 * MB, 0, 0.5, false) / MB, 25);
-        assert_eq!(hot_bytes_max(80 * MB, 10 * MB, 0.0, false), 71 * MB);
+        let both = |bytes, spare, fill, evicts| {
+            Reuse::ALL.map(|it| hot_bytes_max(it, bytes * MB, spare * MB, fill, evicts) / MB)
+        };
+        assert_eq!(both(160, 0, 1.0, true), [5, 53]);
+        assert_eq!(both(160, 1, 1.0, false), [0, 0]);
+        assert_eq!(both(90, 0, 0.5, false), [20, 40]);
+        assert_eq!(both(180, 90, 1.0, false), [20, 40]);
+        assert_eq!(both(80, 10, 0.0, false)[0], 71);
     }
 }

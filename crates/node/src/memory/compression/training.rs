@@ -1,19 +1,20 @@
 //! When a store is surveyed, and where the trainer gets its samples.
 
 use super::review::Held;
-use super::{Compression, Schedule};
-use crate::partition::PartitionLocks;
+use super::{Compression, LOCK_WAIT, Schedule};
+use crate::partition::{PartitionLocks, State};
 use parking_lot::MutexGuard;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Random};
-use store::compression::{Sample, Samples};
+use store::compression::{Sample, Samples, Writes};
 
 /// A survey is due once this share of a store has been written or removed; after a while, the second.
 const TURNOVER: f64 = 1.0 / 16.0;
 const SLOW_TURNOVER: f64 = 1.0 / 128.0;
 const SLOW_PERIOD: Duration = Duration::from_secs(2);
-/// After a survey that has changed nothing, the next waits for so many times its duration.
+/// A survey in vain doubles the first, up to so many times, and the next waits for so many times its duration.
+const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
 /// What is copied under one lock, and most such steps of one draw.
@@ -31,6 +32,8 @@ pub(super) struct Surveys {
     has_more: bool,
     /// The share of the data that has changed since the last one.
     turnover: f64,
+    /// How many in a row have changed nothing.
+    in_vain: u8,
     /// At the last review.
     keys: u64,
     bytes: u64,
@@ -56,11 +59,16 @@ impl Surveys {
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
-        !self.has_ended_once || self.is_queued || self.has_more || self.turnover >= TURNOVER
+        !self.has_ended_once || self.is_queued || self.has_more || self.turnover >= self.turnover_max()
+    }
+
+    fn turnover_max(&self) -> f64 {
+        TURNOVER * f64::from(1u8 << self.in_vain)
     }
 
     fn is_due(&self, now: Mono) -> bool {
-        let enough = if now.since(self.rests_until) >= SLOW_PERIOD { SLOW_TURNOVER } else { TURNOVER };
+        let enough =
+            if now.since(self.rests_until) >= SLOW_PERIOD { SLOW_TURNOVER } else { self.turnover_max() };
         !self.is_queued
             && (!self.has_ended_once || now >= self.rests_until && (self.has_more || self.turnover >= enough))
     }
@@ -106,16 +114,27 @@ impl Compression {
         tracing::debug!(db, ?survey, time = ?now.since(began), "surveyed values for compression");
         let mut schedule = self.schedule.lock();
         let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
-        if survey.has_changed || work.awaits_survey() || survey.has_backlog && work.partitions_left == 0 {
-            work.begin_pass(locks.len());
+        if survey.has_changed || work.awaits_survey() || survey.has_outdated && !work.update.is_unfinished() {
+            work.update.begin(if values.sizes.1 > 0 || work.writes() != Writes::Plain {
+                locks.len()
+            } else {
+                0
+            });
         }
+        if survey.has_plain && (survey.has_changed || !work.has_plain_values()) {
+            work.expect_plain_values(locks.len());
+        }
+        let (bytes, saved) = values.sizes;
+        work.saved_share = (saved + survey.reducible_bytes.min(bytes)) as f64 / (bytes + saved).max(1) as f64;
         let surveys = &mut work.surveys;
+        surveys.in_vain = if survey.has_changed { 0 } else { DOUBLINGS_MAX.min(surveys.in_vain + 1) };
         surveys.has_ended_once = true;
         surveys.is_queued &= is_only_first;
         surveys.has_more = survey.has_trained;
         surveys.rests_until =
             if survey.has_changed { now } else { now + (now.since(began) * REST_FACTOR).min(REST_MAX) };
-        self.publish_urgency(&schedule, None);
+        self.review(&mut schedule, now, LOCK_WAIT);
+        self.publish_urgency(&schedule);
     }
 }
 
@@ -125,14 +144,21 @@ struct StoredValues<'a> {
     db: u8,
     /// By partition.
     keys: Vec<u64>,
+    /// Their memory, and what compression has saved of it.
+    sizes: (u64, u64),
 }
 
 impl StoredValues<'_> {
     fn of(locks: &PartitionLocks, db: u8) -> StoredValues<'_> {
         let mut guard = crate::partition::CachedGuard::default();
-        let keys = (0..locks.len())
-            .map(|id| guard.switch_to(locks, PartitionId(id)).map_or(0, |state| state.store.len(db)));
-        StoredValues { locks, db, keys: keys.collect() }
+        let mut values = StoredValues { locks, db, keys: vec![0; locks.len().into()], sizes: (0, 0) };
+        for (id, keys) in (0..).zip(&mut values.keys) {
+            let Some(State { store, .. }) = guard.switch_to(locks, PartitionId(id)) else { continue };
+            *keys = store.len(db);
+            values.sizes.0 += store.data_bytes(db);
+            values.sizes.1 += store.compressed_totals(db).saved_bytes();
+        }
+        values
     }
 }
 

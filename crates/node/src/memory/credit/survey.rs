@@ -45,9 +45,13 @@ impl Credits {
         let locks = self.node.partition_locks();
         let size = |id: &PartitionId| {
             let state = locks.get(*id)?.state.lock();
+            // Placement goes by the size that a partition would shrink to.
+            let bytes =
+                state.store.memory_bytes().saturating_sub(self.compression.reducible_bytes(&state.store));
+            let share = bytes as f64 / state.store.memory_bytes().max(1) as f64;
             Some((
                 *id,
-                Size { bytes: state.store.memory_bytes(), evictable: state.evictable_bytes(limits.eviction) },
+                Size { bytes, evictable: (state.evictable_bytes(limits.eviction) as f64 * share) as u64 },
             ))
         };
         let requests = |id: &PartitionId| {

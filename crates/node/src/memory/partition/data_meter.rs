@@ -17,6 +17,8 @@ use store::eviction::{Policy, Scope};
 /// Shares of `maxmemory`: see [`DataMeter::excess_bytes_max`] and [`DataMeter::uncounted_bytes_max`].
 const EXCESS_SHARE: u64 = 4;
 const UNEVICTED_SHARE: u64 = 16;
+/// Writes that pass the check of the limit together seldom exceed it by this share.
+const EXCEEDED_SHARE: u64 = 64;
 /// A script or MULTI may exceed any limit by so much.
 const OVERDRAFT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
@@ -89,8 +91,10 @@ pub(crate) struct DataMeter {
     /// `maxmemory`, and whether any policy evicts.
     pub(crate) limit: AtomicU64,
     pub(crate) evicts: AtomicBool,
-    /// All that was in use beside the data at the last survey. The overhead in it is known only a second later.
-    pub(crate) other_bytes: CachePadded<AtomicU64>,
+    /// What counted against the limit beside the data at the last survey.
+    pub(crate) other_bytes: AtomicU64,
+    /// About what the cold values that are still plain would free, if room were needed.
+    pub(crate) reducible_bytes: CachePadded<AtomicU64>,
     /// What transactions have reserved for their workspaces.
     pub(crate) workspace_bytes: AtomicU64,
     /// The sizes of the large ones.
@@ -122,7 +126,8 @@ impl DataMeter {
             last_mark: AtomicU64::new(0),
             limit: AtomicU64::new(0),
             evicts: AtomicBool::new(false),
-            other_bytes: CachePadded::default(),
+            other_bytes: AtomicU64::new(0),
+            reducible_bytes: CachePadded::default(),
             workspace_bytes: AtomicU64::new(0),
             transactions: Mutex::default(),
             uncounted_bytes: AtomicU64::new(0),
@@ -174,13 +179,19 @@ impl store::Room for DataMeter {
         limit > 0 && self.bytes.load(Relaxed) > limit + self.excess_bytes_max().max(OVERDRAFT_BYTES_MIN)
     }
 
-    fn has_free(&self, bytes: u64) -> bool {
-        self.allows(0, bytes + self.other_bytes.load(Relaxed))
+    fn is_exceeded(&self) -> bool {
+        let limit = self.limit.load(Relaxed);
+        limit > 0
+            && self.bytes.load(Relaxed) + self.other_bytes.load(Relaxed) > limit + limit / EXCEEDED_SHARE
+    }
+
+    fn evicts(&self) -> bool {
+        self.evicts.load(Relaxed)
     }
 
     fn allows(&self, from: u64, to: u64) -> bool {
-        let others =
-            if self.evicts.load(Relaxed) { 0 } else { self.bytes.load(Relaxed).saturating_sub(from) };
+        let freed = from + self.reducible_bytes.load(Relaxed);
+        let others = if self.evicts() { 0 } else { self.bytes.load(Relaxed).saturating_sub(freed) };
         !(1..others + to).contains(&self.limit.load(Relaxed))
     }
 }

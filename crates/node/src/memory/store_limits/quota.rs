@@ -46,6 +46,11 @@ pub(super) struct Quota {
 }
 
 impl Quota {
+    /// The share of the limit that all primaries use.
+    pub(super) fn fill(&self, own: PoolUsage) -> f64 {
+        (self.others.used + own.used) as f64 / self.limit as f64
+    }
+
     /// What the others leave of the limit.
     fn room(&self) -> u64 {
         self.limit.saturating_sub(self.others.used)

@@ -53,7 +53,7 @@ impl Usage {
             0 => u64::MAX,
             limit => limit
                 .saturating_add(excess)
-                .saturating_sub(self.kept_bytes() + self.uncounted_bytes() + self.workspace_bytes()),
+                .saturating_sub(self.needed_bytes() + self.uncounted_bytes() + self.workspace_bytes()),
         }
     }
 }

@@ -157,7 +157,9 @@ impl LimitEnforcer {
         let used = env.memory.usage.kept_bytes();
         self.has_grown |= env.memory.credits.has_grown(used, limit);
         self.is_evicting |= used + bytes > limit;
-        Some(if env.memory.eviction.evicts() { Room::Enough } else { env.memory.usage.room_at_hand(limit) })
+        let will_fit =
+            env.memory.eviction.evicts() || used > limit && env.memory.usage.needed_bytes() <= limit;
+        Some(if will_fit { Room::Enough } else { env.memory.usage.room_at_hand(limit) })
     }
 
     #[inline(never)]

@@ -57,7 +57,7 @@ impl Executor<'_> {
             .max(if need.bytes == 0 { lag } else { 0 });
         let is_refused = |bytes| state.credits.iter().any(|credit| credit.shortfall(bytes) > excess_max);
         let above = |bytes: u64| bytes.saturating_sub(limit);
-        let kept = self.shared.memory.usage.kept_bytes();
+        let kept = self.shared.memory.usage.needed_bytes();
         self.await_freeing(step)?;
         // The transaction keeps its earlier values until it ends, even those that it has replaced.
         if need.earlier_bytes > 0

@@ -297,7 +297,7 @@ impl FastPath<'_> {
                     state,
                     answer.as_ref(),
                     was_syncing,
-                    self.env.memory.usage.kept_bytes(),
+                    self.env.memory.usage.needed_bytes(),
                     self.env.wall,
                 )
             {

@@ -1,13 +1,14 @@
 //! A partition that compresses, against one that does not.
 
-use crate::compression::{Compressor, Sample, Samples, Trainer};
+use crate::compression::frame::Form;
+use crate::compression::{Codec, Compressor, Reuse, Sample, Samples, Trainer, Writes, codec_bytes};
 use crate::partition::random_effects::{KINDS, NOW, effect_on};
-use crate::{DefragCursor, PLACE_END, Partition, Selection, ValueRef};
+use crate::{Coldness, DefragCursor, PLACE_END, Partition, Selection, ValueRef};
 use effect::{Effect, RecordBuilder};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use stdx::{Cursor, Random, Wall};
+use stdx::{Cursor, PartitionId, Random, Wall};
 
 struct Compressing {
     partition: Partition,
@@ -32,10 +33,10 @@ impl Compressing {
     fn new(bytes_min: usize) -> Compressing {
         let (mut partition, compressor) = (Partition::new(7), Arc::<Compressor>::default());
         for store in [compressor.of(0), compressor.of(1)] {
-            store.is_on.store(true, Relaxed);
+            store.set_writes(Writes::Compressed);
             store.value_bytes_min.store(bytes_min, Relaxed);
         }
-        partition.set_compressor(Some(&compressor));
+        partition.set_compressor(Some(&compressor), PartitionId(0));
         Compressing { partition, compressor, trainers: Default::default() }
     }
 
@@ -46,12 +47,32 @@ impl Compressing {
             (0..64).any(|_| !trainer.survey(&self.compressor, db, 0.0, values).has_trained),
             "it never rests"
         );
-        let mut next = Some(0);
-        while let Some(from) = next {
-            next = self.partition.recompress(db, from, 10_000).next;
+        pass(|from| self.partition.update_compressed(db, from, 10_000).next);
+        if self.compressor.of(db).is_on() {
+            let all = &mut Coldness::default();
+            all.is_indifferent = true;
+            pass(|from| self.partition.compress_cold(db, from, 10_000, all, NOW).next);
         }
+        self.do_pending();
+        self.partition.tidy_compression(db);
         let totals = self.partition.compressed_totals(db);
         totals.plain_bytes as f64 / totals.stored_bytes as f64
+    }
+
+    /// As a node does between turns.
+    fn do_pending(&mut self) {
+        let pending = self.compressor.pending();
+        pending.take_hot().into_iter().for_each(|(id, reuse)| self.partition.make_plain(id, reuse));
+        while let Some(id) = pending.take_long() {
+            if let Some(mut value) = self.partition.copy_long(id) {
+                value.compress();
+                self.partition.replace_long(&value);
+            }
+        }
+    }
+
+    fn plain_among(&self, numbers: Range<u64>) -> Vec<u64> {
+        numbers.filter(|number| self.entry(*number).record().frame().is_none()).collect()
     }
 
     fn fill(&mut self, db: u8, numbers: Range<u64>, kind: u64) {
@@ -69,7 +90,14 @@ impl Compressing {
 
     fn entry(&self, number: u64) -> crate::EntryRef<'_> {
         let key = &number.to_le_bytes();
-        self.partition.get(0, key, self.partition.hash(key), NOW).unwrap()
+        self.partition.peek(0, key, self.partition.hash(key), NOW).unwrap()
+    }
+}
+
+fn pass(mut step: impl FnMut(u64) -> Option<u64>) {
+    let mut next = Some(0);
+    while let Some(from) = next {
+        next = step(from);
     }
 }
 
@@ -96,11 +124,12 @@ fn forms(partition: &Partition) -> Vec<String> {
         partition.database(db).inspect(|database| database.check());
         partition.visit_all(db, Wall(0), &mut |key, entry| {
             lines.push(format!(
-                "{} {} {} {:?}",
+                "{} {} {} {:?} {:?}",
                 key.escape_ascii(),
                 entry.type_name(),
-                entry.value().encoding(),
-                entry.string_len()
+                entry.encoding(),
+                entry.string_len(),
+                entry.hash_len()
             ));
         });
     }
@@ -116,7 +145,7 @@ fn changes_rollbacks_and_copies_are_those_of_plain_values() {
         let (mut ours, mut plain) = (Compressing::new(0), Partition::new(7));
         for round in 0..400 {
             let (db, is_undone) = (random.below(2) as u8, random.chance(0.3));
-            ours.compressor.of(db).hot_bytes_max.store(random.below(3) * 20_000, Relaxed);
+            ours.compressor.of(db).set_hot_bytes_max(Reuse::Whole, random.below(3) * 20_000);
             ours.partition.begin_new_undo();
             let number = [0, 2, 3, 9][round % 4] + KINDS * random.below(if seed < 3 { 2 } else { 20 });
             for _ in 0..random.below(12) {
@@ -126,9 +155,13 @@ fn changes_rollbacks_and_copies_are_those_of_plain_values() {
             }
             let undo = ours.partition.end_undo();
 
+            ours.do_pending();
             ours.partition.review_hot_values(db, Wall(NOW.0 + random.below(15_000)), usize::MAX);
             if random.chance(0.05) {
-                ours.compressor.of(db).is_on.store(random.chance(0.8), Relaxed);
+                let modes =
+                    [Writes::Ignored, Writes::Plain, Writes::Queued, Writes::Compressed, Writes::Compressed];
+                ours.compressor.of(db).set_writes(modes[random.below(5) as usize]);
+                ours.compressor.of(db).set_codec(if random.chance(0.5) { Codec::Lz4 } else { Codec::Zstd });
                 ours.settle(db);
                 ours.partition.defragment(DefragCursor::default(), usize::MAX, Selection::All);
             }
@@ -155,7 +188,7 @@ fn changes_rollbacks_and_copies_are_those_of_plain_values() {
         }
         assert_eq!(learner.partition.digest(), plain.digest(), "seed {seed}");
     }
-    assert_eq!(seen_forms.len(), 6, "every form was compressed");
+    assert_eq!(seen_forms.len(), Form::ALL.len(), "every form was compressed");
 }
 
 #[test]
@@ -178,17 +211,31 @@ fn dictionaries_follow_the_data_and_go_with_it() {
 }
 
 #[test]
+fn a_change_of_codec_makes_no_value_larger() {
+    let mut ours = Compressing::new(48);
+    ours.compressor.of(0).set_codec(Codec::Lz4);
+    ours.fill(0, 0..4_000, 0);
+    let for_speed = ours.settle(0);
+    ours.compressor.of(0).set_codec(Codec::Zstd);
+    let for_size = ours.settle(0);
+    assert!(for_speed > 2.5 && for_size > for_speed, "{for_speed}, {for_size}");
+    ours.compressor.of(0).set_codec(Codec::Lz4);
+    assert_eq!(ours.settle(0), for_size);
+}
+
+#[test]
 fn only_values_in_frequent_use_are_plain_and_only_within_their_budget() {
     let mut ours = Compressing::new(48);
-    ours.compressor.of(0).hot_bytes_max.store(1_000, Relaxed);
+    ours.compressor.of(0).set_hot_bytes_max(Reuse::Whole, 1_000);
     ours.fill(0, 0..100, 0);
     let read = |ours: &Compressing, number| {
         assert!(matches!(ours.entry(number).value(), ValueRef::String(it) if *it.bytes() == text(0, number)));
     };
     let plain_after = |ours: &mut Compressing, seconds: u64| {
+        ours.do_pending();
         (0..4)
             .for_each(|_| _ = ours.partition.review_hot_values(0, Wall(NOW.0 + seconds * 1_000), usize::MAX));
-        (0..100).filter(|number| ours.entry(*number).plain().is_some()).collect::<Vec<_>>()
+        ours.plain_among(0..100)
     };
     (0..100).chain([7; 4]).for_each(|number| read(&ours, number));
     (0..9).for_each(|_| {
@@ -197,8 +244,50 @@ fn only_values_in_frequent_use_are_plain_and_only_within_their_budget() {
     (0..4).for_each(|_| ours.fill(0, 9..10, 0));
     assert_eq!(plain_after(&mut ours, 0), [7, 9]);
     (0..400).for_each(|nth| read(&ours, nth / 4));
-    assert!((2..=3).contains(&plain_after(&mut ours, 0).len()));
+    assert_eq!(plain_after(&mut ours, 0).len(), 3);
     assert_eq!((plain_after(&mut ours, 11), ours.compressor.hot_bytes()), (vec![], 0));
+}
+
+#[test]
+fn values_are_written_plain_and_the_coldest_are_compressed_first() {
+    let mut ours = Compressing::new(48);
+    ours.compressor.of(0).set_writes(Writes::Plain);
+    let (before, later) = (codec_bytes(), Wall(NOW.0 + 60_000));
+    ours.fill(0, 0..4_000, 0);
+    assert_eq!(codec_bytes(), before, "data that fits is not touched");
+    for key in (0..1_000u64).map(u64::to_le_bytes) {
+        ours.partition.get(0, &key, ours.partition.hash(&key), later).unwrap();
+    }
+    // Without a dictionary, these would not be worth it.
+    ours.trainers[0].survey(&ours.compressor, 0, 0.0, &mut Values(&mut ours.partition, 0));
+    let coldness = &mut Coldness::default();
+    pass(|from| ours.partition.compress_cold(0, from, 10_000, coldness, later).next);
+    assert_eq!(ours.plain_among(0..1_000).len(), 1_000);
+    assert!(coldness.has_spared && ours.plain_among(1_000..4_000).len() < 500);
+
+    ours.settle(0);
+    ours.compressor.of(0).set_writes(Writes::Queued);
+    ours.fill(0, 4_000..5_000, 0);
+    let plain = ours.plain_among(0..5_000);
+    assert!((10..40).contains(&plain.len()) && plain[0] == 5_000 - plain.len() as u64, "{plain:?}");
+}
+
+#[test]
+fn a_long_value_is_compressed_outside_the_lock_unless_it_changes_meanwhile() {
+    let mut ours = Compressing::new(48);
+    let page = |kind| (0..900).flat_map(|number| text(kind, number)).collect::<Vec<u8>>();
+    let before = codec_bytes();
+    ours.set(0, 1, &page(0));
+    assert_eq!((codec_bytes(), ours.plain_among(1..2)), (before, vec![1]));
+
+    let mut copy = ours.partition.copy_long(ours.compressor.pending().take_long().unwrap()).unwrap();
+    copy.compress();
+    ours.set(0, 1, &page(1));
+    ours.partition.replace_long(&copy);
+    assert_eq!(ours.plain_among(1..2), [1]);
+    ours.do_pending();
+    assert!(ours.plain_among(1..2).is_empty());
+    assert_eq!(*ours.entry(1).whole_string().unwrap().bytes(), page(1));
 }
 
 #[test]

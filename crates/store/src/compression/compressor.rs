@@ -1,0 +1,202 @@
+//! What the partitions of a node share. The node sets it, and writes only read it.
+
+use super::dictionary::{Codec, DictionaryTotals};
+use super::{Families, Pending};
+use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+/// What becomes of a value that is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writes {
+    /// The store does not compress.
+    Ignored,
+    /// It stays plain, until a pass finds it among the coldest.
+    Plain,
+    /// It stays plain until later writes push it out of a queue. No older value is left to compress.
+    Queued,
+    /// It is compressed at once, unless it is hot.
+    Compressed,
+}
+
+/// Why a hot value is plain. Each reason has memory of its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reuse {
+    /// It is read or replaced again and again. Compression would add about the time of such a command.
+    Whole,
+    /// It is large, and commands read or change parts of it. Compression would make them a hundred times as slow.
+    Part,
+}
+
+impl Reuse {
+    /// Both.
+    pub const ALL: [Reuse; 2] = [Reuse::Whole, Reuse::Part];
+}
+
+/// The state of one database.
+#[derive(Debug)]
+pub struct StoreCompressor {
+    pub(crate) db: u8,
+    writes: AtomicU8,
+    /// Shorter values stay plain. With 0, values are compressed even if they grow.
+    pub value_bytes_min: AtomicUsize,
+    /// By [`Reuse`]: the memory of the hot values, and its limit.
+    hot_bytes: CachePadded<[AtomicU64; 2]>,
+    hot_bytes_max: [AtomicU64; 2],
+    families: Mutex<Arc<Families>>,
+    /// That of the families, so that a partition can keep them.
+    version: AtomicU64,
+    pub(crate) pending: Arc<Pending>,
+}
+
+impl StoreCompressor {
+    /// What becomes of written values.
+    #[inline]
+    pub fn writes(&self) -> Writes {
+        const ALL: [Writes; 4] = [Writes::Ignored, Writes::Plain, Writes::Queued, Writes::Compressed];
+        ALL[usize::from(self.writes.load(Relaxed)) % ALL.len()]
+    }
+
+    /// Changes that.
+    pub fn set_writes(&self, writes: Writes) {
+        if self.writes() != writes {
+            self.writes.store(writes as u8, Relaxed);
+        }
+    }
+
+    /// Whether the store compresses.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.writes() != Writes::Ignored
+    }
+
+    /// The memory of the values that are plain for this reason.
+    pub fn hot_bytes(&self, reuse: Reuse) -> u64 {
+        self.hot_bytes[reuse as usize].load(Relaxed)
+    }
+
+    /// The same for both reasons.
+    pub fn all_hot_bytes(&self) -> u64 {
+        Reuse::ALL.map(|reuse| self.hot_bytes(reuse)).iter().sum()
+    }
+
+    /// Sets the limit of [`StoreCompressor::hot_bytes`].
+    pub fn set_hot_bytes_max(&self, reuse: Reuse, bytes: u64) {
+        self.hot_bytes_max[reuse as usize].store(bytes, Relaxed);
+    }
+
+    /// Whether so many more bytes are within that limit.
+    pub fn has_hot_room(&self, reuse: Reuse, bytes: u64) -> bool {
+        self.hot_bytes(reuse) + bytes <= self.hot_bytes_max[reuse as usize].load(Relaxed)
+    }
+
+    /// A change of size, in two's complement.
+    pub(crate) fn count_hot(&self, reuse: Reuse, bytes: u64) {
+        self.hot_bytes[reuse as usize].fetch_add(bytes, Relaxed);
+    }
+
+    /// Drops the dictionaries, and voids a training in progress. Each is freed with the last of its values.
+    pub fn drop_dictionaries(&self) {
+        self.change_families(|old| Some(old.without_dictionaries(old.codec)));
+    }
+
+    /// Compresses with this codec from now on. Another codec needs other dictionaries.
+    pub fn set_codec(&self, codec: Codec) {
+        self.change_families(|old| (old.codec != codec).then(|| old.without_dictionaries(codec)));
+    }
+
+    /// How often the dictionaries were dropped.
+    pub fn generation(&self) -> u64 {
+        self.families.lock().generation
+    }
+
+    pub(crate) fn families(&self) -> Arc<Families> {
+        Arc::clone(&self.families.lock())
+    }
+
+    #[inline]
+    pub(crate) fn is_current(&self, families: &Families) -> bool {
+        families.version == self.version.load(Relaxed)
+    }
+
+    pub(super) fn change_families(&self, change: impl FnOnce(&Families) -> Option<Families>) {
+        let mut families = self.families.lock();
+        if let Some(changed) = change(&families) {
+            *families = Arc::new(Families { version: families.version + 1, ..changed });
+            self.version.store(families.version, Relaxed);
+            self.pending.note_use();
+        }
+    }
+
+    pub(crate) fn is_forced(&self) -> bool {
+        self.value_bytes_min.load(Relaxed) == 0
+    }
+}
+
+/// The same for all databases.
+#[derive(Debug)]
+pub struct Compressor {
+    stores: [OnceLock<Arc<StoreCompressor>>; 256],
+    pending: Arc<Pending>,
+    pub(super) dictionaries: Arc<DictionaryTotals>,
+    pub(super) sample_bytes: AtomicU64,
+}
+
+impl Default for Compressor {
+    fn default() -> Compressor {
+        Compressor {
+            stores: [const { OnceLock::new() }; _],
+            pending: Arc::default(),
+            dictionaries: Arc::default(),
+            sample_bytes: 0.into(),
+        }
+    }
+}
+
+impl Compressor {
+    /// The state of one database.
+    #[inline]
+    pub fn of(&self, db: u8) -> &Arc<StoreCompressor> {
+        self.stores[usize::from(db)].get_or_init(|| {
+            Arc::new(StoreCompressor {
+                db,
+                writes: AtomicU8::new(Writes::Ignored as u8),
+                value_bytes_min: AtomicUsize::default(),
+                hot_bytes: CachePadded::default(),
+                hot_bytes_max: Default::default(),
+                families: Mutex::default(),
+                version: AtomicU64::default(),
+                pending: Arc::clone(&self.pending),
+            })
+        })
+    }
+
+    /// What the partitions have left to the node.
+    #[inline]
+    pub fn pending(&self) -> &Pending {
+        &self.pending
+    }
+
+    /// The memory of the values that are plain because they are in frequent use.
+    pub fn hot_bytes(&self) -> u64 {
+        self.stores.iter().filter_map(OnceLock::get).map(|store| store.all_hot_bytes()).sum()
+    }
+
+    /// How many dictionaries there are, with those that only older values still have.
+    pub fn dictionaries(&self) -> u64 {
+        self.dictionaries.len.load(Relaxed)
+    }
+
+    /// Their memory.
+    #[inline]
+    pub fn dictionary_bytes(&self) -> u64 {
+        self.dictionaries.bytes.load(Relaxed)
+    }
+
+    /// The memory of the samples of a training in progress.
+    #[inline]
+    pub fn sample_bytes(&self) -> u64 {
+        self.sample_bytes.load(Relaxed)
+    }
+}
