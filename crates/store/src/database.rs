@@ -5,17 +5,18 @@
 mod attributes;
 mod compressed;
 mod compression;
+mod extras;
 
 pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use self::compressed::CompressedValues;
 pub(crate) use self::compressed::SavedValue;
 pub(crate) use self::compression::{RECODE_COST, Recoder, VISIT_COST, Written};
+use self::extras::Extras;
 use crate::access::{Access, Moment};
 use crate::collection::Change;
-use crate::deadlines::{Deadlines, Keys};
+use crate::deadlines::{Deadlines, Keys, SEARCHED_KEYS_MAX};
 use crate::defrag::{Mover, Relocate};
 use crate::eviction::Token;
-use crate::field_deadlines::FieldDeadlines;
 use crate::hash::ExpiringHash;
 use crate::key_record::{self, KeyRecord, Object, expiring_hash, filter_mut, next_field_deadline};
 use crate::labels::Labels;
@@ -23,11 +24,12 @@ use crate::memory::allocation_bytes;
 use crate::remains::Remains;
 use crate::segment::mark_of;
 use crate::table::Table;
-use crate::tombstones::Tombstones;
 use crate::{Filter, FilterTotals, Locator, StringRef};
 use effect::{INVALIDATED, Kind};
 use stdx::Wall;
 use stdx::hash::hash64;
+
+const _: () = assert!(size_of::<Database>() == 128, "a node may have tens of thousands");
 
 /// Keys, values and expiry times of one database.
 // The table starts on a cache line.
@@ -39,17 +41,12 @@ pub(crate) struct Database {
     record_bytes: usize,
     compressed: Option<Box<CompressedValues>>,
     deadlines: Deadlines,
-    /// Expiry times of hash fields.
-    field_deadlines: FieldDeadlines,
-    filters: FilterTotals,
     labels: Option<Box<Labels>>,
-    tombstones: Option<Box<Tombstones>>,
-    /// Keys with the expiry time [`INVALIDATED`].
-    invalidated_len: u64,
-    /// Keys that have been added since the last flush.
-    pub(crate) inserts: u64,
+    extras: Extras,
+    /// Keys that have been added since the last flush, modulo its range.
+    pub(crate) inserts: u32,
     /// Writes under a compressor that the node does not know of yet.
-    pub(crate) writes: u32,
+    pub(crate) writes: u16,
     /// Values in a row that did not compress, and beyond their limit the writes since the last attempt.
     failures: u8,
 }
@@ -58,15 +55,12 @@ impl Database {
     /// An empty one whose keys are hashed under `hash_seed`.
     pub(crate) fn new(hash_seed: u64) -> Database {
         Database {
-            table: Table::padded(),
+            table: Table::smallest(),
             hash_seed,
             record_bytes: 0,
             deadlines: Deadlines::default(),
-            field_deadlines: FieldDeadlines::default(),
-            filters: FilterTotals::default(),
             labels: None,
-            tombstones: None,
-            invalidated_len: 0,
+            extras: Extras::default(),
             inserts: 0,
             compressed: None,
             writes: 0,
@@ -84,7 +78,21 @@ impl Database {
     }
 
     pub(crate) fn filters(&self) -> FilterTotals {
-        self.filters
+        self.extras.get().map(|it| it.filters).unwrap_or_default()
+    }
+
+    /// The sum of the expiry times, in milliseconds.
+    pub(crate) fn expiry_time_sum(&self) -> u128 {
+        self.deadlines.sum(Keys { table: &self.table, hash_seed: self.hash_seed })
+    }
+
+    /// A lower bound on the expiry times of its keys and hash fields; `None` if none has one.
+    #[inline]
+    pub(crate) fn next_due(&self) -> Option<Wall> {
+        match (self.deadlines.bound(), self.extras.get().and_then(|it| it.field_deadlines.first())) {
+            (Some(keys), Some(fields)) => Some(keys.min(fields)),
+            (keys, fields) => keys.or(fields),
+        }
     }
 
     /// Only for updating access data.
@@ -113,10 +121,9 @@ impl Database {
         allocation_bytes(size_of::<Database>())
             + self.table.bytes()
             + self.deadlines.bytes()
-            + self.field_deadlines.bytes()
             + self.record_bytes
             + self.labels().map_or(0, Labels::bytes)
-            + self.tombstones().map_or(0, Tombstones::bytes)
+            + self.extras.bytes()
     }
 
     /// Memory of the records, with their tags, their slots and their tickets in the expiry index.
@@ -147,14 +154,15 @@ impl Database {
         record.set_access(record.access().at(now));
         if let Some(values) = &mut self.compressed {
             // A compressed hash may be overwritten in place.
-            self.field_deadlines.remove_record(record);
+            if record.frame().is_some() {
+                self.extras.remove_record(record);
+            }
             values.remove(record);
         }
         let former = record.set(value, expire_at);
         if let Some(former) = &former {
             self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
-            self.filters.remove_record(former);
-            self.field_deadlines.remove_record(former);
+            self.extras.remove_record(former);
             self.unlabel(at.mark(), former);
         }
         self.move_deadline(at.mark(), deadline, expire_at);
@@ -187,8 +195,7 @@ impl Database {
     ) -> Option<KeyRecord> {
         let Some(record) = self.table.find_mut(at, key) else {
             let record = make(Access::begun(now));
-            self.filters.add_record(&record);
-            self.field_deadlines.add_record(&record);
+            self.extras.add_record(&record);
             self.insert(at.mark(), record);
             return None;
         };
@@ -196,11 +203,9 @@ impl Database {
         let expired_at = record.expire_at();
         let new = make(record.access().at(now));
         let expire_at = new.expire_at();
-        self.filters.add_record(&new);
         let former = record.replace(new);
-        self.filters.remove_record(&former);
-        self.field_deadlines.remove_record(&former);
-        self.field_deadlines.add_record(record);
+        self.extras.remove_record(&former);
+        self.extras.add_record(record);
         self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
         self.move_deadline(at.mark(), deadline, expire_at);
         self.count_invalidated(expired_at, expire_at);
@@ -233,7 +238,9 @@ impl Database {
         let due = next_field_deadline(record);
         record.set_access(record.access().at(now));
         key_record::change_collection(record, kind, change, self.hash_seed, remains);
-        self.field_deadlines.change(key, due, next_field_deadline(record));
+        if next_field_deadline(record) != due {
+            self.extras.change(|it| it.field_deadlines.change(key, due, next_field_deadline(record)));
+        }
         self.record_bytes = self.record_bytes - bytes + record.bytes();
     }
 
@@ -248,9 +255,12 @@ impl Database {
         let record = self.table.find_mut(at, key)?;
         let bytes = record.bytes();
         let filter = filter_mut(record)?;
-        self.filters.remove(filter);
-        let changed = change(filter);
-        self.filters.add(filter);
+        let changed = self.extras.change(|extras| {
+            extras.filters.remove(filter);
+            let changed = change(filter);
+            extras.filters.add(filter);
+            changed
+        });
         record.set_access(record.access().at(now));
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         Some(changed)
@@ -266,11 +276,9 @@ impl Database {
         self.decompress(at, key);
         let record = self.table.find_mut(at, key)?;
         let bytes = record.bytes();
-        let due = next_field_deadline(record);
-        self.filters.remove_record(record);
+        self.extras.remove_record(record);
         let changed = change(record);
-        self.filters.add_record(record);
-        self.field_deadlines.change(key, due, next_field_deadline(record));
+        self.extras.add_record(record);
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         Some(changed)
     }
@@ -292,8 +300,7 @@ impl Database {
     pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
         let record = self.table.remove(mark, key)?;
         self.record_bytes -= record.bytes();
-        self.filters.remove_record(&record);
-        self.field_deadlines.remove_record(&record);
+        self.extras.remove_record(&record);
         self.move_deadline(mark, record.due_at(), None);
         self.count_invalidated(record.expire_at(), None);
         self.unlabel(mark, &record);
@@ -314,42 +321,46 @@ impl Database {
 
     /// Hashes with expired fields, the earliest first: key, its hash, and the fields.
     pub(crate) fn due_fields(&self, now: Wall) -> impl Iterator<Item = (&[u8], u64, &ExpiringHash)> {
-        self.field_deadlines.due(now).filter_map(|key| {
+        self.extras.get().into_iter().flat_map(move |it| it.field_deadlines.due(now)).filter_map(|key| {
             let hash = hash64(self.hash_seed, key);
             let record = self.table.find(Locator::from(hash), key)?;
             Some((key, hash, expiring_hash(self.lend_plain(record))?))
         })
     }
 
-    /// The earliest expiry time of any hash field.
-    #[inline]
-    pub(crate) fn next_field_deadline(&self) -> Option<Wall> {
-        self.field_deadlines.first()
-    }
-
     fn insert(&mut self, mark: u32, record: KeyRecord) {
         let hash_seed = self.hash_seed;
         let expire_at = record.expire_at();
         self.record_bytes += record.bytes();
-        self.inserts += 1;
+        self.inserts = self.inserts.wrapping_add(1);
+        if self.table.len() == SEARCHED_KEYS_MAX {
+            self.outgrow();
+        }
         self.table.insert(mark, record, |key| mark_of(hash64(hash_seed, key)));
         self.move_deadline(mark, None, expire_at);
         self.count_invalidated(None, expire_at);
     }
 
+    /// Gives up what saves memory in a database of a few keys.
+    #[cold]
+    fn outgrow(&mut self) {
+        self.table.pad();
+        self.deadlines.allow_for_more(Keys { table: &self.table, hash_seed: self.hash_seed });
+    }
+
     /// How many keys have been settled as invalidated, or marked stale.
     pub(crate) fn invalidated_len(&self) -> u64 {
-        self.invalidated_len
+        self.extras.get().map_or(0, |it| it.invalidated_len)
     }
 
     /// Notes that a key's expiry time has changed.
     #[inline]
     fn count_invalidated(&mut self, from: Option<Wall>, to: Option<Wall>) {
         if to == Some(INVALIDATED) {
-            self.invalidated_len += 1;
+            self.extras.change(|it| it.invalidated_len += 1);
         }
         if from == Some(INVALIDATED) {
-            self.invalidated_len -= 1;
+            self.extras.change(|it| it.invalidated_len -= 1);
         }
     }
 
@@ -367,7 +378,7 @@ impl Database {
         assert_eq!(self.record_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
         assert_eq!(self.table.len(), self.table.iter().count() as u64);
         let invalidated = self.table.iter().filter(|record| record.expire_at() == Some(INVALIDATED)).count();
-        assert_eq!(self.invalidated_len, invalidated as u64);
+        assert_eq!(self.invalidated_len(), invalidated as u64);
         let expiring = self.table.iter().filter(|record| record.expire_at().is_some()).count();
         assert_eq!(self.deadlines.len(), expiring as u64);
         self.deadlines.check(Keys { table: &self.table, hash_seed: self.hash_seed });
@@ -380,8 +391,8 @@ impl Database {
                 filters.add(filter);
             }
         }
-        assert_eq!(self.filters, filters);
-        self.field_deadlines.check(self.table.iter());
+        assert_eq!(self.filters(), filters);
+        self.extras.get().unwrap_or(&Default::default()).field_deadlines.check(self.table.iter());
     }
 }
 

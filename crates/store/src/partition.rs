@@ -397,7 +397,7 @@ impl Partition {
 
     /// The sum of the expiry times of the keys that [`Partition::expires_len`] counts, in milliseconds.
     pub fn expiry_time_sum(&self, db: u8) -> u128 {
-        self.database(db).map_or(0, |database| database.deadlines().sum())
+        self.database(db).map_or(0, Database::expiry_time_sum)
     }
 
     /// The databases that were ever written, in ascending order.
@@ -418,7 +418,7 @@ impl Partition {
 
     /// Whether no database has a key.
     pub fn is_empty(&self) -> bool {
-        self.used_databases().all(|db| self.len(db) == 0)
+        self.databases.len() == 0
     }
 
     /// Memory that keys, values, tables and search indexes take, as an allocator would count it; garbage, undo logs and
@@ -426,9 +426,7 @@ impl Partition {
     pub fn memory_bytes(&self) -> u64 {
         let unfinished =
             if self.staged.is_some() || self.incoming.is_some() { self.unfinished_bytes() } else { 0 };
-        self.databases.iter().map(Database::bytes).sum::<usize>() as u64
-            + unfinished
-            + self.search_bytes(None)
+        self.databases.bytes() as u64 + unfinished + self.search_bytes(None)
     }
 
     /// Filter metrics over all databases.
@@ -488,15 +486,22 @@ impl Partition {
     /// roughly the earliest first. They stay until the caller applies their [`Effect::Remove`]. The cost
     /// depends on what is due, not on what is stored.
     pub fn expired(&mut self, now: Wall, budget: usize, visit: &mut dyn FnMut(u8, &[u8], u64)) -> usize {
+        if !self.may_have_any_due(now) {
+            return 0;
+        }
         let used = self.used_databases();
         let first =
             used.clone().find(|db| *db >= self.expiry_turn).or_else(|| used.clone().next()).unwrap_or(0);
         self.expiry_turn = first.wrapping_add(1);
         let mut visited = 0;
         for db in used.clone().filter(|db| *db >= first).chain(used.filter(|db| *db < first)) {
-            let Some(database) = self.databases.get_mut(db) else { continue };
-            visited += database.due(now, budget - visited, &mut |key, hash| visit(db, key, hash));
+            if self.may_have_due(db, now)
+                && let Some(database) = self.databases.get_mut(db)
+            {
+                visited += database.due(now, budget - visited, &mut |key, hash| visit(db, key, hash));
+            }
         }
+        self.databases.renew_due();
         visited
     }
 

@@ -21,9 +21,11 @@ use stdx::prefetch::prefetch_address;
 pub(crate) const SEGMENT_SLOTS_MAX: usize = 896;
 /// Records that a segment of the maximum size holds.
 const SEGMENT_LEN_MAX: usize = SEGMENT_SLOTS_MAX / 8 * 7;
-const SEGMENT_SLOTS_MIN: usize = 8;
+/// A database has a table in every partition, and with many stores most of those have a key or two.
+const SEGMENT_SLOTS_MIN: usize = 2;
 /// The allowed slot counts; above them, four per doubling. There are few because each step moves all slots.
-const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
+const SIZES: [usize; 11] =
+    [SEGMENT_SLOTS_MIN, 4, WINDOW_SLOTS, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
 pub(crate) const SLOT_BYTES: usize = size_of::<Option<MemberRecord>>();
 /// Prefetch distance of splits and walks, in slots.
@@ -37,8 +39,6 @@ const CROWD_STEPS: usize = 32;
 const WINDOWS_MAX: usize = 2;
 /// Slots past the home that its prefetch also covers.
 const NEAR_HOME: usize = 3;
-
-const _: () = assert!(SEGMENT_SLOTS_MIN >= WINDOW_SLOTS, "every segment has a window");
 
 pub(crate) const MARK_BITS: u32 = 32;
 pub(crate) const TAG_BITS: u32 = 16;
@@ -59,7 +59,12 @@ pub(crate) struct Segment<O: Payload> {
 
 impl<O: Payload> Segment<O> {
     pub(crate) fn new(depth: u32) -> Segment<O> {
-        Segment::with_slots(depth, SEGMENT_SLOTS_MIN)
+        Segment::with_slots(depth, WINDOW_SLOTS)
+    }
+
+    /// The first segment of a table that may never get a second record.
+    pub(crate) fn smallest() -> Segment<O> {
+        Segment::with_slots(0, SEGMENT_SLOTS_MIN)
     }
 
     /// Bits of the mark that all records here share.
@@ -129,7 +134,7 @@ impl<O: Payload> Segment<O> {
     pub(crate) fn prefetch_from(&self, home: usize, mark: u32) -> Option<usize> {
         let tag = self.tag(mark);
         // Hardly any record is further from home; the look-up itself probes all the way, and wraps around.
-        let mut start = (home & !(WINDOW_SLOTS - 1)).min(self.slots.len() - WINDOW_SLOTS);
+        let mut start = (home & !(WINDOW_SLOTS - 1)).min(self.slots.len().wrapping_sub(WINDOW_SLOTS));
         for _ in 0..WINDOWS_MAX {
             let window = self.slots.get(start..)?.first_chunk::<WINDOW_SLOTS>()?;
             let found = Record::tagged(window, tag);
@@ -204,7 +209,7 @@ impl<O: Payload> Segment<O> {
 
     /// Gives slots back if hardly any is used.
     pub(crate) fn shrink_if_sparse(&mut self) {
-        if self.slots() > 2 * SEGMENT_SLOTS_MIN && self.len() * 8 < self.slots() {
+        if self.slots() > 2 * WINDOW_SLOTS && self.len() * 8 < self.slots() {
             self.rebuild(slots_for(self.len()));
         }
     }
@@ -403,7 +408,7 @@ fn is_upper(tag: u16) -> bool {
 
 /// Slots that give `len` records a load of about 3/4, or up to 7/8 if that fits the maximum size.
 fn slots_for(len: usize) -> usize {
-    let wanted = (len * 5 / 4).max(SEGMENT_SLOTS_MIN);
+    let wanted = (len * 5 / 4).max(WINDOW_SLOTS);
     let fit = len <= SEGMENT_LEN_MAX;
     slots_from(if fit { wanted.min(SEGMENT_SLOTS_MAX) } else { wanted })
 }

@@ -41,44 +41,47 @@ const _: () = assert!((LINE_SEGMENTS * size_of::<Segment<Infallible>>()).is_mult
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct Table<O: Payload> {
-    depth: u32,
+    /// A power of two of entries; none while there is one segment.
     directory: Vec<u32>,
     segments: Vec<Segment<O>>,
     len: u64,
-    segment_bytes: usize,
-    /// Of `directory` and `segments` themselves.
-    index_bytes: usize,
+    /// Of the segments' slots, and of the two vectors.
+    bytes: usize,
 }
 
 impl<O: Payload> Table<O> {
     pub(crate) fn new() -> Table<O> {
-        let segment = Segment::new(0);
-        let segment_bytes = segment.bytes();
-        let mut table = Table {
-            depth: 0,
-            directory: vec![0],
-            segments: vec![segment],
-            len: 0,
-            segment_bytes,
-            index_bytes: 0,
-        };
-        table.count_index();
+        Table::of(Segment::new(0))
+    }
+
+    /// One for as few as one record.
+    pub(crate) fn smallest() -> Table<O> {
+        Table::of(Segment::smallest())
+    }
+
+    fn of(segment: Segment<O>) -> Table<O> {
+        let mut table =
+            Table { directory: Vec::new(), bytes: segment.bytes(), segments: vec![segment], len: 0 };
+        table.bytes += table.index_bytes();
         table
     }
 
-    /// A table whose index shares no cache line with other memory. Every request to a partition reads the index
+    /// Makes the index share no cache line with other memory. Every request to a partition reads the index
     /// of its keys, and every new key writes it, while other workers do the same in other partitions.
-    pub(crate) fn padded() -> Table<O> {
-        let mut table = Table::new();
-        table.segments.reserve_exact(LINE_SEGMENTS - 1);
-        table.directory.reserve_exact(LINE_ENTRIES - 1);
-        table.count_index();
-        table
+    pub(crate) fn pad(&mut self) {
+        self.bytes -= self.index_bytes();
+        self.segments.reserve_exact(LINE_SEGMENTS.saturating_sub(self.segments.len()));
+        self.directory.reserve_exact(LINE_ENTRIES.saturating_sub(self.directory.len()));
+        self.bytes += self.index_bytes();
     }
 
-    fn count_index(&mut self) {
-        self.index_bytes = slice_bytes::<u32>(self.directory.capacity())
-            + slice_bytes::<Segment<O>>(self.segments.capacity());
+    fn index_bytes(&self) -> usize {
+        slice_bytes::<u32>(self.directory.capacity()) + slice_bytes::<Segment<O>>(self.segments.capacity())
+    }
+
+    /// The bits of a mark that choose an entry of the directory.
+    fn depth(&self) -> u32 {
+        self.directory.len().max(1).ilog2()
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -87,7 +90,7 @@ impl<O: Payload> Table<O> {
 
     /// Memory of the table without what its records point to.
     pub(crate) fn bytes(&self) -> usize {
-        self.segment_bytes + self.index_bytes
+        self.bytes
     }
 
     /// Whether it ever grew beyond one segment: then freeing it is work.
@@ -139,13 +142,13 @@ impl<O: Payload> Table<O> {
                 }
                 return;
             }
-            self.segment_bytes -= self.segments[index].bytes();
+            self.bytes -= self.segments[index].bytes();
             if self.segments[index].slots() >= SEGMENT_SLOTS_MAX && self.is_worth_splitting(index) {
                 self.split(mark, &mark_of_key);
             } else {
                 self.segments[index].grow();
             }
-            self.segment_bytes += self.segments[index].bytes();
+            self.bytes += self.segments[index].bytes();
         }
     }
 
@@ -157,16 +160,16 @@ impl<O: Payload> Table<O> {
             |segment: &Segment<O>| segment.depth() < LOPSIDED_DEPTH_MAX && segment.will_overflow();
         if !will_split(&self.segments[index]) {
             if self.segments[index].slots() < SEGMENT_SLOTS_MAX {
-                self.segment_bytes -= self.segments[index].bytes();
+                self.bytes -= self.segments[index].bytes();
                 self.segments[index].grow();
-                self.segment_bytes += self.segments[index].bytes();
+                self.bytes += self.segments[index].bytes();
             }
             return;
         }
         while will_split(&self.segments[index]) {
-            self.segment_bytes -= self.segments[index].bytes();
+            self.bytes -= self.segments[index].bytes();
             self.split(mark, mark_of_key);
-            self.segment_bytes += self.segments[index].bytes();
+            self.bytes += self.segments[index].bytes();
             index = self.index(mark);
         }
     }
@@ -175,10 +178,10 @@ impl<O: Payload> Table<O> {
         let index = self.index(mark);
         let segment = &mut self.segments[index];
         let slot = segment.find(mark, key)?;
-        self.segment_bytes -= segment.bytes();
+        self.bytes -= segment.bytes();
         let record = segment.remove(slot);
         segment.shrink_if_sparse();
-        self.segment_bytes += segment.bytes();
+        self.bytes += segment.bytes();
         self.len -= 1;
         record
     }
@@ -300,7 +303,8 @@ impl<O: Payload> Table<O> {
 
     #[inline]
     fn number(&self, mark: u32) -> u32 {
-        self.directory[(u64::from(mark) >> (MARK_BITS - self.depth)) as usize]
+        let entry = (mark as usize * self.directory.len()) >> MARK_BITS;
+        self.directory.get(entry).copied().unwrap_or(0)
     }
 
     fn is_worth_splitting(&self, index: usize) -> bool {
@@ -316,22 +320,23 @@ impl<O: Payload> Table<O> {
     fn split(&mut self, mark: u32, mark_of_key: impl Fn(&[u8]) -> u32) {
         let index = self.index(mark);
         let depth = self.segments[index].depth();
-        if depth == self.depth {
-            let mut doubled = Vec::with_capacity(self.directory.capacity().max(2 * self.directory.len()));
-            doubled.extend(self.directory.iter().flat_map(|&segment| [segment, segment]));
+        self.bytes -= self.index_bytes();
+        if depth == self.depth() {
+            let len = 2 << depth;
+            let mut doubled = Vec::with_capacity(self.directory.capacity().max(len));
+            doubled.extend((0..len).map(|entry| self.directory.get(entry / 2).copied().unwrap_or(0)));
             self.directory = doubled;
-            self.depth += 1;
         }
         let upper = self.segments[index].split(mark_of_key);
-        self.segment_bytes += upper.bytes();
+        self.bytes += upper.bytes();
         let upper_index = u32::try_from(self.segments.len()).expect("there are fewer segments than marks");
         // The directory is in the order of prefixes, so a segment's entries are neighbours: the second half
         // of them is the new segment's.
-        let entries = 1usize << (self.depth - depth);
+        let entries = 1usize << (self.depth() - depth);
         let first = (u64::from(mark) >> (MARK_BITS - depth)) as usize * entries;
         self.directory[first + entries / 2..first + entries].fill(upper_index);
         self.segments.push(upper);
-        self.count_index();
+        self.bytes += self.index_bytes();
     }
 }
 
@@ -388,18 +393,18 @@ mod tests {
     #[cfg_attr(miri, ignore)]
     fn grows_by_splits_and_counts_its_memory() {
         let mut table = filled(50_000);
-        assert!(table.segments.len() > 50 && table.depth >= 6);
+        assert!(table.segments.len() > 50 && table.depth() >= 6);
         assert!(table.segments.iter().all(|segment| segment.slots() <= SEGMENT_SLOTS_MAX));
         assert!((0..50_000).all(|i| table.find(at(i), &key(i)).is_some()));
         assert!(table.find(at(50_000), &key(50_000)).is_none());
         assert_eq!((table.len(), table.iter().count()), (50_000, 50_000));
-        assert_eq!(table.segment_bytes, recount_bytes(&table));
+        assert_eq!(table.bytes - table.index_bytes(), recount_bytes(&table));
         let slots: usize = table.segments.iter().map(Segment::slots).sum();
         assert!((50_000.0 / slots as f64) > 0.7, "{slots} slots");
         let full_bytes = table.bytes();
         assert!((0..50_000).all(|i| table.remove(mark(i), &key(i)).is_some()));
         assert_eq!((table.len(), table.iter().count()), (0, 0));
-        assert_eq!(table.segment_bytes, recount_bytes(&table));
+        assert_eq!(table.bytes - table.index_bytes(), recount_bytes(&table));
         assert!(table.bytes() * 10 < full_bytes);
     }
 
@@ -450,8 +455,8 @@ mod tests {
         assert!(table.segments.iter().all(|segment| segment.slots() <= SEGMENT_SLOTS_MAX));
         assert!(table.directory.len() <= 256, "{}", table.directory.len());
         let random = filled(50_000);
-        assert_eq!(table.segment_bytes, recount_bytes(&table));
-        assert_eq!(random.segment_bytes, recount_bytes(&random));
+        assert_eq!(table.bytes - table.index_bytes(), recount_bytes(&table));
+        assert_eq!(random.bytes - random.index_bytes(), recount_bytes(&random));
         assert!(table.bytes() * 4 < random.bytes() * 5, "{} {}", table.bytes(), random.bytes());
         assert!(keys.iter().all(|&i| table.find(at(i), &key(i)).is_some()));
     }

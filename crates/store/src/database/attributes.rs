@@ -35,7 +35,7 @@ impl Database {
     }
 
     pub(crate) fn tombstones(&self) -> Option<&Tombstones> {
-        self.tombstones.as_deref()
+        self.extras.get()?.tombstones.as_deref()
     }
 
     /// Changes the labels, which take memory only while there are any.
@@ -48,14 +48,17 @@ impl Database {
     /// Likewise the tombstones.
     pub(crate) fn change_tombstones<T>(&mut self, change: impl FnOnce(&mut Tombstones) -> T) -> T {
         let hash_seed = self.hash_seed;
-        let changed = change(self.tombstones.get_or_insert_with(|| Box::new(Tombstones::new(hash_seed))));
-        self.tombstones.take_if(|tombstones| tombstones.len() == 0);
-        changed
+        self.extras.change(|extras| {
+            let changed =
+                change(extras.tombstones.get_or_insert_with(|| Box::new(Tombstones::new(hash_seed))));
+            extras.tombstones.take_if(|tombstones| tombstones.len() == 0);
+            changed
+        })
     }
 
     /// Whether the sweep has work here.
     pub(crate) fn has_invalidations(&self) -> bool {
-        self.tombstones.is_some() || self.labels().is_some_and(|it| it.all_retired().next().is_some())
+        self.tombstones().is_some() || self.labels().is_some_and(|it| it.all_retired().next().is_some())
     }
 
     /// If a pending invalidation with a serial number up to `as_of` hides the key: until when it may be

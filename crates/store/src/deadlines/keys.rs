@@ -42,10 +42,13 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// The tickets that the index should hold.
-    #[cfg(test)]
+    /// Every key with a TTL, with its expiry time and hash.
+    pub(crate) fn all(self) -> impl Iterator<Item = (&'a KeyRecord, Wall, u64)> {
+        self.table.iter().filter_map(move |it| Some((it, it.due_at()?, hash64(self.hash_seed, it.key()))))
+    }
+
+    /// The tickets that an index should hold.
     pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
-        let mark = move |record: &KeyRecord| mark_of(hash64(self.hash_seed, record.key()));
-        self.table.iter().filter_map(move |record| Some((record.due_at()?, mark(record))))
+        self.all().map(|(_, at, hash)| (at, mark_of(hash)))
     }
 }

@@ -14,6 +14,13 @@ impl Partition {
         self.database(db).map_or(0, |database| database.data_bytes()) + self.search_bytes(Some(db))
     }
 
+    /// The databases whose [`Partition::data_bytes`] may have changed since the last call.
+    pub fn take_changed_databases(&mut self) -> DatabaseSet {
+        let mut changed = self.databases.take_changed();
+        self.indexed.iter().for_each(|it| changed.insert(it.database()));
+        changed
+    }
+
     /// Remembers the TTLs of these stores for commands to look up. [`Partition::apply`] ignores them.
     pub fn set_default_ttls(&mut self, stores: &Stores, are_marked: bool) {
         self.marks_default_ttls = are_marked;

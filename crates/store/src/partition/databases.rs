@@ -1,9 +1,12 @@
 //! The databases of a partition. Those that were never written cost neither memory nor time.
+//!
+//! Totals are kept, so that a write costs the same beside hundreds of stores. Only one database is *open* for changes
+//! at a time; the sums cover all others.
 
 use crate::database::Database;
 use crate::defrag::{DefragCursor, Mover, Relocate, Relocated, Selection};
-use stdx::DatabaseSet;
 use stdx::limits::DATABASES_DEFAULT;
+use stdx::{DatabaseSet, Wall};
 
 type Slot = Option<Box<Database>>;
 
@@ -45,17 +48,21 @@ impl super::Partition {
     }
 }
 
-/// The default databases are found by index, and the others by binary search.
+/// The default databases lie in the partition itself.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(super) struct Databases {
+    open: u8,
     low: [Slot; DATABASES_DEFAULT as usize],
-    /// No slot of `low` from this one on was ever filled.
-    low_end: u8,
-    /// Sorted by number.
-    high: Vec<(u8, Slot)>,
-    /// Those that were ever allocated.
+    /// The others, up to the last that was ever allocated.
+    high: Vec<Slot>,
+    /// Those that were ever allocated, and those that were open since [`Databases::take_changed`].
     used: DatabaseSet,
+    changed: DatabaseSet,
+    /// Of all but the open one: memory, keys, and a lower bound on [`Database::next_due`].
+    closed_bytes: usize,
+    closed_len: u64,
+    closed_due: Option<Wall>,
 }
 
 impl Databases {
@@ -63,7 +70,7 @@ impl Databases {
     pub(super) fn get(&self, db: u8) -> Option<&Database> {
         match self.low.get(usize::from(db)) {
             Some(slot) => slot.as_deref(),
-            None => self.high[self.search(db).ok()?].1.as_deref(),
+            None => self.high.get(usize::from(db) - self.low.len())?.as_deref(),
         }
     }
 
@@ -87,10 +94,9 @@ impl Databases {
 
     pub(super) fn insert(&mut self, db: u8, database: Box<Database>) -> &mut Database {
         self.used.insert(db);
-        if usize::from(db) < self.low.len() {
-            self.low_end = self.low_end.max(db + 1);
-        } else if let Err(at) = self.search(db) {
-            self.high.insert(at, (db, None));
+        let high_len = (usize::from(db) + 1).saturating_sub(self.low.len());
+        if high_len > self.high.len() {
+            self.high.resize_with(high_len, || None);
         }
         self.slot(db).expect("it was just made").insert(database)
     }
@@ -104,23 +110,57 @@ impl Databases {
     }
 
     /// Those that are allocated.
-    #[inline]
     pub(super) fn iter(&self) -> impl Iterator<Item = &Database> {
-        let low = self.low.iter().take(usize::from(self.low_end));
-        low.chain(self.high.iter().map(|(_, slot)| slot)).filter_map(Option::as_deref)
+        self.used.iter().filter_map(|db| self.get(db))
+    }
+
+    /// The memory of all.
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.closed_bytes + self.get(self.open).map_or(0, Database::bytes)
+    }
+
+    /// Their keys.
+    #[inline]
+    pub(super) fn len(&self) -> u64 {
+        self.closed_len + self.get(self.open).map_or(0, |it| it.table().len())
+    }
+
+    /// A lower bound on the expiry times of their keys and hash fields.
+    #[inline]
+    pub(super) fn next_due(&self) -> Option<Wall> {
+        self.closed_due.into_iter().chain(self.get(self.open).and_then(Database::next_due)).min()
+    }
+
+    /// Raises that bound to those of the databases.
+    pub(super) fn renew_due(&mut self) {
+        let closed = self.used.iter().filter(|db| *db != self.open);
+        self.closed_due = closed.filter_map(|db| self.get(db)?.next_due()).min();
+    }
+
+    /// Those that may have changed since the last call.
+    pub(super) fn take_changed(&mut self) -> DatabaseSet {
+        self.changed.insert(self.open);
+        std::mem::take(&mut self.changed)
     }
 
     #[inline]
     fn slot(&mut self, db: u8) -> Option<&mut Slot> {
-        if usize::from(db) < self.low.len() {
-            return self.low.get_mut(usize::from(db));
+        if db != self.open {
+            self.reopen(db);
         }
-        let at = self.search(db).ok()?;
-        Some(&mut self.high[at].1)
+        match usize::from(db).checked_sub(self.low.len()) {
+            None => self.low.get_mut(usize::from(db)),
+            Some(at) => self.high.get_mut(at),
+        }
     }
 
     #[cold]
-    fn search(&self, db: u8) -> Result<usize, usize> {
-        self.high.binary_search_by_key(&db, |(number, _)| *number)
+    fn reopen(&mut self, db: u8) {
+        let (bytes, len) = self.get(db).map_or((0, 0), |it| (it.bytes(), it.table().len()));
+        (self.closed_bytes, self.closed_len, self.closed_due) =
+            (self.bytes() - bytes, self.len() - len, self.next_due());
+        self.changed.insert(self.open);
+        self.open = db;
     }
 }

@@ -9,11 +9,18 @@ impl Partition {
     /// A lower bound on the expiry times of a database's keys and hash fields; `None` if none has one.
     #[inline]
     pub fn next_due(&self, db: u8) -> Option<Wall> {
-        let database = self.database(db)?;
-        match (database.deadlines().bound(), database.next_field_deadline()) {
-            (Some(keys), Some(fields)) => Some(keys.min(fields)),
-            (keys, fields) => keys.or(fields),
-        }
+        self.database(db)?.next_due()
+    }
+
+    /// The same over all databases. It may be that of a key that has changed since the last [`Partition::expired`].
+    #[inline]
+    pub fn next_due_of_any(&self) -> Option<Wall> {
+        self.databases.next_due()
+    }
+
+    #[inline]
+    pub(super) fn may_have_any_due(&self, now: Wall) -> bool {
+        self.next_due_of_any().is_some_and(|at| at <= now)
     }
 
     /// False if no key or hash field of a database is due. It costs no look-up.
@@ -49,7 +56,7 @@ impl Partition {
     pub fn expired_fields(&self, now: Wall, budget: usize) -> Vec<DueFields> {
         let mut found = Vec::new();
         let mut left = budget;
-        for db in self.used_databases() {
+        for db in self.used_databases().take_while(|_| self.may_have_any_due(now)) {
             let Some(database) = self.database(db) else { continue };
             for (key, hash, fields) in database.due_fields(now) {
                 if left == 0 {

@@ -258,16 +258,19 @@ impl Partition {
 
     /// Keys of all databases.
     pub fn len_all(&self) -> u64 {
-        self.used_databases().map(|db| self.len(db)).sum()
+        self.databases.len()
     }
 
     /// How many keys have been added to a database since its last flush.
     pub fn inserts(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, |database| database.inserts)
+        self.database(db).map_or(0, |database| database.inserts.into())
     }
 
     /// Keys of these databases.
     pub fn len_within(&self, databases: DatabaseSet) -> u64 {
+        if databases == DatabaseSet::ALL {
+            return self.len_all();
+        }
         self.used_databases().filter(|db| databases.contains(*db)).map(|db| self.len(db)).sum()
     }
 

@@ -57,6 +57,10 @@ pub(super) struct Indexed {
 }
 
 impl Indexed {
+    pub(super) fn database(&self) -> u8 {
+        self.keys.db
+    }
+
     fn changes(&mut self) -> &mut IndexChanges {
         self.changes.get_or_insert_with(|| {
             self.keys.changed.lock().push(self.partition);

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use stdx::DatabaseSet;
 use stdx::limits::DATABASES_MAX;
 use store::Partition;
 use store::eviction::{Policy, Scope};
@@ -72,6 +73,9 @@ pub(crate) struct Pooled {
     policies: Arc<Policies>,
     /// By database, in ascending order.
     counted: Vec<(u8, PoolUsage)>,
+    /// Those whose count may be off, and the role that it was made for.
+    inexact: DatabaseSet,
+    is_primary: bool,
 }
 
 /// The bytes of all partitions.
@@ -242,18 +246,28 @@ impl State {
 
     #[inline(never)]
     fn recount_pools(&mut self, step_bytes: u64) {
-        let Some(Pooled { policies, counted }) = self.pooled.as_deref_mut() else { return };
-        let is_primary = matches!(self.role, Role::Primary(_));
-        // A database stays among the used ones for ever.
-        for (at, db) in self.store.used_databases().enumerate() {
-            if counted.get(at).is_none_or(|(other, _)| *other != db) {
+        let Some(Pooled { policies, counted, inexact, is_primary }) = self.pooled.as_deref_mut() else {
+            return;
+        };
+        let was_primary = std::mem::replace(is_primary, matches!(self.role, Role::Primary(_)));
+        let mut due = self.store.take_changed_databases();
+        if was_primary != *is_primary {
+            due = self.store.used_databases().collect();
+        } else if step_bytes == 0 {
+            std::mem::take(inexact).iter().for_each(|db| due.insert(db));
+        }
+        for db in due.iter() {
+            let at = counted.binary_search_by_key(&db, |(db, _)| *db).unwrap_or_else(|at| {
                 counted.insert(at, (db, PoolUsage::default()));
-            }
+                at
+            });
             let (pool, policy) = policies[usize::from(db)];
             let usage =
-                if is_primary { PoolUsage::of(&self.store, db, policy) } else { PoolUsage::default() };
-            if !is_primary || usage.used.abs_diff(counted[at].1.used) >= step_bytes {
+                if *is_primary { PoolUsage::of(&self.store, db, policy) } else { PoolUsage::default() };
+            if !*is_primary || usage.used.abs_diff(counted[at].1.used) >= step_bytes {
                 self.meter.replace(pool, std::mem::replace(&mut counted[at].1, usage), usage);
+            } else {
+                inexact.insert(db);
             }
         }
     }
@@ -265,7 +279,14 @@ impl State {
                 self.meter.replace(before.policies[usize::from(*db)].0, *usage, PoolUsage::default());
             }
         }
-        self.pooled = policies.map(|policies| Box::new(Pooled { policies, counted: Vec::new() }));
+        self.pooled = policies.map(|policies| {
+            Box::new(Pooled {
+                policies,
+                counted: Vec::new(),
+                inexact: self.store.used_databases().collect(),
+                is_primary: false,
+            })
+        });
         self.recount_data();
     }
 
