@@ -19,6 +19,35 @@ fn message(event: &str, key: &str) -> String {
 }
 
 #[test]
+fn writes_keep_their_shortcuts_until_a_subscriber_of_their_events_is_confirmed() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let [writer, listener] = [0, 1].map(|node| cluster.connect(node));
+    cluster.check(writer, "CONFIG SET notify-keyspace-events EA", "OK");
+    let transactions_of_a_pipeline = |cluster: &mut Cluster| {
+        let count =
+            |cluster: &Cluster| cluster.nodes[0].shared.stats().total(node::stats::Counter::Transactions);
+        let before = count(cluster);
+        (0..50).for_each(|number| cluster.send(writer, &format!("SET key{number} v")));
+        (0..50).for_each(|_| assert_eq!(text(&cluster.wait(writer)), "OK"));
+        count(cluster) - before
+    };
+    cluster.run(Duration::from_millis(1_100));
+    assert_eq!(transactions_of_a_pipeline(&mut cluster), 0);
+    cluster.call(listener, "PSUBSCRIBE __keyevent@*__:expired");
+    assert_eq!(transactions_of_a_pipeline(&mut cluster), 0);
+    cluster.check(writer, "SET short v PX 1", "OK");
+    cluster.run(Duration::from_millis(200));
+    assert_eq!(heard(&mut cluster, listener).len(), 1);
+
+    cluster.call(listener, "SUBSCRIBE __keyevent@0__:set");
+    assert!(transactions_of_a_pipeline(&mut cluster) > 0);
+    assert_eq!(heard(&mut cluster, listener).len(), 50);
+    cluster.close(listener);
+    cluster.run(Duration::from_millis(100));
+    assert_eq!(transactions_of_a_pipeline(&mut cluster), 0);
+}
+
+#[test]
 fn a_subscriber_on_any_node_gets_events_of_every_key() {
     for seed in 0..4 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
