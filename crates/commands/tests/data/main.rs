@@ -1,5 +1,6 @@
 //! The commands on keys, run without a node: golden scripts and random programs over one harness.
 
+mod compressed;
 mod golden;
 mod harness;
 mod hyperloglog;

@@ -55,7 +55,11 @@ impl CompressedValues {
 
     /// What the use of a part of so large a value counts as. Tests want their values compressed all the same.
     pub(super) fn reuse_of_part(&self, bytes: usize) -> Reuse {
-        if bytes >= PART_BYTES_MIN && !self.is_forced { Reuse::Part } else { Reuse::Whole }
+        if bytes >= PART_BYTES_MIN && !self.is_forced && !stdx::planted("keep-parts-compressed") {
+            Reuse::Part
+        } else {
+            Reuse::Whole
+        }
     }
 
     /// Counts a new value, and writes the number of its dictionary into it. `None` if no number is free.
