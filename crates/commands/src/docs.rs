@@ -55,7 +55,7 @@ const NOTES: &[(Group, &str)] = &[
         `BIGKEYS [PREFIXES] [COUNT count]` answers in the same way with the keys that take most memory and their bytes, \
         or with key prefixes up to the first colon and their total bytes; the empty prefix stands for keys without a \
         colon. Each node scans 6,400 of its keys a second, and reports its last complete scan.\n\n\
-        SWAPDB rewrites all keys of both databases, at most 512 MiB in each partition. FAILOVER \
+        SWAPDB copies keys only during an upgrade, or if just one of the two is persisted; then at most 512 MiB in each partition. FAILOVER \
         switches to a [standby](second-site.md#switch-sites). Loading modules is refused. \
         DEBUG has HELP, OBJECT and SLEEP, if \
         `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of \

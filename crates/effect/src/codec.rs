@@ -43,7 +43,13 @@ const STAGE: u8 = 0x20;
 const LOAD: u8 = 0x21;
 const INSTALL: u8 = 0x22;
 const INSTALL_EXPIRING: u8 = 0x23;
-const LAST: u8 = INSTALL_EXPIRING;
+const SWAP: u8 = 0x24;
+const LAST: u8 = SWAP;
+
+/// Whether these effects swap databases. A copy that is taken in pieces meanwhile would miss keys, or have them twice.
+pub fn has_swap(effects: &[u8]) -> bool {
+    crate::decode(effects).any(|effect| matches!(effect, Ok(Effect::Swap { .. })))
+}
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -77,6 +83,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, key);
         }
         Effect::Flush { db } => out.extend_from_slice(&[FLUSH, db]),
+        Effect::Swap { db, other } => out.extend_from_slice(&[SWAP, db, other]),
         Effect::PutElements { db, key, kind, elements } => {
             out.extend_from_slice(&[PUT_ELEMENTS, db, kind as u8]);
             write_bytes(out, key);
@@ -291,6 +298,7 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         }
         PERSIST => Effect::ExpireAt { db, key: reader.bytes()?, at: None },
         FLUSH => Effect::Flush { db },
+        SWAP => Effect::Swap { db, other: reader.array().map(|[other]| other)? },
         TRANSACTION if db != 0 => return Err(reader.corrupt("transaction record in a database")),
         TRANSACTION => {
             let (id, record) = (reader.array()?, reader.bytes()?);

@@ -2,7 +2,7 @@
 //! variants here, and needs no change to the log, the links or the commit gate.
 
 use crate::{Attributes, Elements, JsonSplice, Kind, StreamChange};
-use stdx::Wall;
+use stdx::{DatabaseSet, Wall};
 
 /// One change of a key, database or transaction record. Borrowed from its command or its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -218,6 +218,14 @@ pub enum Effect<'a> {
         /// Database.
         db: u8,
     },
+    /// The database has the keys that the other had, and the other has its keys. It comes in a pair, one for each of
+    /// the two, so that whatever follows one database sees the change. The first, whose `db` is lower, swaps them.
+    Swap {
+        /// Database.
+        db: u8,
+        /// The other.
+        other: u8,
+    },
     /// The partition has this record of a transaction now. No key changes.
     Transaction {
         /// Which transaction.
@@ -325,8 +333,19 @@ impl<'a> Effect<'a> {
             | Effect::Stage { db, .. }
             | Effect::Load { db, .. }
             | Effect::Install { db, .. }
+            | Effect::Swap { db, .. }
             | Effect::Flush { db } => db,
             Effect::Transaction { .. } | Effect::Metadata { .. } => 0,
+        }
+    }
+
+    /// What is left of it for a copy that has no keys in these databases.
+    pub fn without(self, databases: DatabaseSet) -> Option<Effect<'a>> {
+        match self {
+            Effect::Transaction { .. } | Effect::Metadata { .. } => Some(self),
+            _ if databases.contains(self.db()) => None,
+            Effect::Swap { db, other } if databases.contains(other) => Some(Effect::Flush { db }),
+            _ => Some(self),
         }
     }
 
@@ -399,6 +418,7 @@ impl<'a> Effect<'a> {
             | Effect::Install { key, .. }
             | Effect::ExpireAt { key, .. } => Some(key),
             Effect::Flush { .. }
+            | Effect::Swap { .. }
             | Effect::InvalidateTag { .. }
             | Effect::RemovePrefix { .. }
             | Effect::Stage { .. }

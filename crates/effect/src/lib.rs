@@ -30,7 +30,7 @@ mod varint;
 pub use attributes::{Attributes, INVALIDATED, OwnedAttributes, TAGS_MAX};
 pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, encode_batch};
 pub use coalesce::coalesce;
-pub use codec::{Decoder, decode};
+pub use codec::{Decoder, decode, has_swap};
 pub use corrupt::Corrupt;
 pub use cuts::{Seal, cut_in, words};
 pub use effect::{Cause, Effect, Hashes};

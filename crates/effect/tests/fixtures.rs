@@ -17,7 +17,10 @@ const WORDS: &[&[u8]] = &[b"f", b"v"];
 
 /// Each file under `fixtures`, and its effects.
 fn fixtures() -> Vec<(&'static str, Vec<Effect<'static>>)> {
-    vec![("level-8.batch", [without_expiry(), with_expiry(None), with_expiry(Some(Wall(9_000)))].concat())]
+    vec![
+        ("level-8.batch", [without_expiry(), with_expiry(None), with_expiry(Some(Wall(9_000)))].concat()),
+        ("level-9.batch", vec![Effect::Swap { db: 1, other: 200 }, Effect::Swap { db: 200, other: 1 }]),
+    ]
 }
 
 fn without_expiry() -> Vec<Effect<'static>> {

@@ -9,6 +9,10 @@ use stdx::{Epoch, Seq, planted};
 pub trait Applier {
     /// Identifies the key order: stores with equal numbers have each key at the same position. 0 if empty.
     fn order(&self) -> u64;
+    /// Whether a record gives keys other positions, so that an unfinished sync would miss some.
+    fn moves_keys(&self, _effects: &[u8]) -> bool {
+        false
+    }
     /// Starts a sync: chunks follow, interleaved with the records after `at`. Drops all data unless `keep`
     /// retains it for comparison; data from [`crate::ChunkSource::append_unordered`] is always dropped.
     fn begin(&mut self, at: Seq, keep: bool);
@@ -172,7 +176,7 @@ impl Follower {
                 // A gap. Keep the data usable: it is intact, and may be all that is left if the primary dies.
                 return self.complain(copy);
             }
-            if !copy.record(seq, effects) {
+            if !self.apply(copy, seq, effects) {
                 // A part of the record may be applied, so only a sync makes the data usable again.
                 self.stage = Stage::Syncing;
                 return self.complain(copy);
@@ -184,6 +188,13 @@ impl Follower {
         self.log.trim(self.committed);
         self.log.limit(u64::MAX);
         Some(self.ack(0))
+    }
+
+    /// False if the data needs a sync.
+    fn apply(&self, copy: &mut dyn Applier, seq: Seq, effects: &[u8]) -> bool {
+        let is_torn =
+            self.stage != Stage::Usable && copy.moves_keys(effects) && !stdx::planted("swap-within-a-sync");
+        !is_torn && copy.record(seq, effects)
     }
 
     fn record_part(&mut self, left: u64, bytes: &[u8], copy: &mut dyn Applier) -> Option<Message<'static>> {
@@ -199,7 +210,7 @@ impl Follower {
         else {
             return self.complain(copy);
         };
-        if !copy.record(seq, effects) {
+        if !self.apply(copy, seq, effects) {
             self.stage = Stage::Syncing;
             return self.complain(copy);
         }

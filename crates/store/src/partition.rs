@@ -28,6 +28,7 @@ mod recording;
 mod replica_reads;
 mod snapshot;
 mod staging;
+mod swap;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -96,6 +97,8 @@ pub struct Partition {
     /// Databases with a default TTL, and its seconds.
     default_ttls: Box<[(u8, u64)]>,
     marks_default_ttls: bool,
+    /// See [`Partition::allow_swaps`].
+    swappable: Option<stdx::DatabaseSet>,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
@@ -137,6 +140,7 @@ impl Partition {
             hooks: Hooks::default(),
             has_default_ttls: false,
             marks_default_ttls: false,
+            swappable: None,
             default_ttls: Box::default(),
             is_recording: false,
             has_slow_writes: Cell::new(false),
@@ -246,6 +250,7 @@ impl Partition {
                 self.drop_dictionaries(db);
                 self.flush(db);
             }
+            Effect::Swap { db, other } => self.apply_swap(db, other),
             Effect::SetAttributes { db, key, attributes } => {
                 self.tag_writes.note(attributes.tags.iter().map(|tag| self.hash(tag)));
                 if let Some(database) = self.databases.get_mut(db) {

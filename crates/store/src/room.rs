@@ -15,6 +15,8 @@ pub trait Room: Send + Sync {
     fn evicts(&self) -> bool {
         false
     }
+    /// Asks the node to call [`crate::Partition::enrol`] again.
+    fn expect_enrolment(&self) {}
     /// Whether the node is far above its limit, as one script or MULTI could take it.
     fn is_overdrawn(&self) -> bool {
         false

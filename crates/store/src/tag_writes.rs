@@ -11,18 +11,27 @@ const COUNTERS: usize = 32_768;
 
 /// The counters of all partitions of a node. They take no memory before the first reading.
 #[derive(Debug, Default)]
-pub struct TagWrites(OnceLock<Box<[AtomicU32]>>);
+pub struct TagWrites {
+    counters: OnceLock<Box<[AtomicU32]>>,
+    /// It is added to each of them.
+    of_all: AtomicU32,
+}
 
 impl TagWrites {
     /// Equal in two calls only if no key has got the tag of this hash between them.
     pub fn version(&self, hash: u64) -> u32 {
-        let counters = self.0.get_or_init(|| (0..COUNTERS).map(|_| AtomicU32::new(0)).collect());
-        counters[hash as usize % COUNTERS].fetch_or(1, SeqCst) | 1
+        let counters = self.counters.get_or_init(|| (0..COUNTERS).map(|_| AtomicU32::new(0)).collect());
+        (counters[hash as usize % COUNTERS].fetch_or(1, SeqCst) | 1).wrapping_add(self.of_all.load(SeqCst))
+    }
+
+    /// Keys with any tags have come.
+    pub(crate) fn note_all(&self) {
+        self.of_all.fetch_add(2, SeqCst);
     }
 
     /// A key gets the tags of these hashes, under its partition's lock.
     pub(crate) fn note(&self, hashes: impl Iterator<Item = u64>) {
-        let Some(counters) = self.0.get() else { return };
+        let Some(counters) = self.counters.get() else { return };
         for counter in hashes.map(|hash| &counters[hash as usize % COUNTERS]) {
             if counter.load(SeqCst) % 2 == 1 {
                 counter.fetch_add(1, SeqCst);

@@ -64,6 +64,8 @@ pub(crate) enum Inverse {
     Compressed(crate::database::SavedValue),
     /// The key's value was staged under this name.
     Installed(Box<[u8]>),
+    /// The database was swapped with this one.
+    Swap(u8),
     /// A standby's position.
     Position(Box<[u8]>),
     Deadline(Option<Wall>),
@@ -131,6 +133,7 @@ impl Undo {
                 | Inverse::Retired(..)
                 | Inverse::Tombstone
                 | Inverse::Position(_)
+                | Inverse::Swap(_)
                 | Inverse::Installed(_)
                 | Inverse::Written(_)
                 | Inverse::Splice(_) => {}

@@ -56,6 +56,11 @@ impl<'o> Translator<'o> {
         }
         match *effect {
             Effect::Flush { .. } => self.write(&[b"FLUSHDB"]),
+            Effect::Swap { other, .. } if db < other => {
+                self.capabilities.check_database(other)?;
+                self.write(&[b"SWAPDB", &text(db), &text(other)]);
+            }
+            Effect::Swap { .. } => {}
             Effect::Remove { .. } => self.write(&[b"UNLINK", key]),
             Effect::SetString { value, expire_at: Some(at), .. } if at != INVALIDATED => {
                 self.write(&[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at.0).as_bytes()]);

@@ -181,14 +181,24 @@ fn swap_arguments(args: Args<'_>) -> Result<(), String> {
     swapped(args).map(|_| ())
 }
 
-/// Flushes both databases, then gives each the other's keys, one by one. A single swap effect would be
-/// shorter, but would corrupt any snapshot of the partition in progress: a snapshot walks databases and
-/// positions in order, so keys that crossed its cursor would be missing or duplicated.
+/// Every partition gets the effects, even an empty one: a follower swaps all of its keys or none.
 fn swapdb(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     let Ok((first, second)) = swapped(args) else { return };
     if first == second {
         return;
     }
+    if !ctx.only().may_swap(first, second) {
+        return rewrite(ctx, first, second, gather);
+    }
+    for (db, other) in [(first.min(second), first.max(second)), (first.max(second), first.min(second))] {
+        ctx.void_tokens_of_prefix(Some(db), b"");
+        ctx.emit(Effect::Swap { db, other });
+    }
+}
+
+/// Flushes both databases, then gives each the other's keys, one by one. That is for nodes of an earlier release, and
+/// for keys that have to come onto the disk or leave it.
+fn rewrite(ctx: &mut WriteCtx<'_>, first: u8, second: u8, gather: &mut Gather) {
     let mut record = RecordBuilder::new();
     for (from, to) in [(first, second), (second, first)] {
         let mut cursor = 0;

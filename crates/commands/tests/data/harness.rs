@@ -530,6 +530,7 @@ fn render_effect(effect: &Effect<'_>) -> String {
         }
         Effect::RemovePrefix { db, prefix } => format!("invalidate-prefix {db} {}", quote(prefix)),
         Effect::Flush { db } => format!("flush {db}"),
+        Effect::Swap { db, other } => format!("swap {db} {other}"),
         Effect::Stage { .. } | Effect::Load { .. } | Effect::Install { .. } | Effect::Metadata { .. } => {
             format!("{effect:?}")
         }

@@ -169,7 +169,7 @@ impl Eviction {
 
     /// Whether some keys are not registered with the evictor yet.
     pub(crate) fn is_enrolling(&self) -> bool {
-        self.is_enrolling.load(Ordering::Acquire)
+        self.is_enrolling.load(Ordering::Acquire) || self.usage.data.needs_enrolment.load(Ordering::Relaxed)
     }
 
     /// Notes that this partition, and perhaps those below it, have invalidated keys.
@@ -277,6 +277,11 @@ impl Eviction {
     pub(crate) fn enrol(&self) {
         let partition_locks = self.node.partition_locks();
         let mut enrolling = self.enrolling.lock();
+        if self.usage.data.needs_enrolment.load(Ordering::Relaxed) {
+            self.is_enrolling.store(true, Ordering::Release);
+            self.usage.data.needs_enrolment.store(false, Ordering::Release);
+            *enrolling = partition_locks.iter().map(|handle| handle.id).collect();
+        }
         if let Some(handle) = enrolling.pop_front().and_then(|id| partition_locks.get(id)) {
             let is_done = handle.state.try_lock().is_some_and(|mut state| {
                 state.store.enrol(ENROLLED_KEYS_MAX, self.node.clock.wall());
@@ -353,7 +358,7 @@ impl Eviction {
                     Attempt::GivenBack if pool != Pool::Replicated && is_near() => return Room::Enough,
                     Attempt::GivenBack => has_given_back = true,
                     Attempt::NotThisOne => {}
-                    Attempt::NothingLeft if is_enrolling => return Room::Enough,
+                    Attempt::NothingLeft if is_enrolling || self.is_enrolling() => return Room::Enough,
                     Attempt::NothingLeft => return Room::None,
                 }
             }

@@ -105,7 +105,7 @@ pub(crate) struct Copying {
     pub(crate) written: Vec<u8>,
     /// Rather than keep more of them, it starts again.
     pub(crate) written_bytes_max: Option<usize>,
-    /// It has had more of them than that, or its tail has records beyond the last cut.
+    /// It has had more of them than that or a swap of databases, or its tail has records beyond the last cut.
     pub(crate) is_outrun: bool,
     /// Set once the last chunk is taken, if later records belong to the snapshot too.
     pub(crate) tail: Option<Tail>,
@@ -120,6 +120,7 @@ pub type Tail = Box<dyn Fn(Seq, &[u8]) + Send>;
 impl Copying {
     pub(crate) fn note(&mut self, seq: Seq, cut: u64, effects: &[u8]) {
         self.has_ended |= self.last_cut.is_some_and(|last| cut > last);
+        self.is_outrun |= self.tail.is_none() && effect::has_swap(effects);
         let effects = &*super::unpersisted::without(self.omitted, effects);
         match &self.tail {
             Some(_) if self.has_ended => {}

@@ -48,6 +48,10 @@ impl Applier for Copy<'_> {
         order(self.store)
     }
 
+    fn moves_keys(&self, effects: &[u8]) -> bool {
+        effect::has_swap(effects)
+    }
+
     fn begin(&mut self, at: Seq, keep: bool) {
         if keep {
             self.store.clear_transactions();

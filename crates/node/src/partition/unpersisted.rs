@@ -42,15 +42,14 @@ struct Backfill {
 
 /// `effects` without those on these databases, also within prepare records.
 pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
-    let has_database =
-        |effect: &Effect<'_>| !matches!(effect, Effect::Transaction { .. } | Effect::Metadata { .. });
-    let is_omitted = |effect: &Effect<'_>| has_database(effect) && databases.contains(effect.db());
+    let stays =
+        |it: Effect<'_>| !matches!(it, Effect::Transaction { .. }) && it.without(databases) == Some(it);
     let all = || effect::decode(effects).flatten();
-    if databases.is_empty() || all().all(|effect| has_database(&effect) && !is_omitted(&effect)) {
+    if databases.is_empty() || all().all(stays) {
         return Cow::Borrowed(effects);
     }
     let mut kept = RecordBuilder::new();
-    for effect in all().filter(|effect| !is_omitted(effect)) {
+    for effect in all().filter_map(|effect| effect.without(databases)) {
         if let Effect::Transaction { id, record } = effect
             && let Ok(TransactionRecord { participants, prepared: Some(inner) }) =
                 TransactionRecord::decode(record)
@@ -76,6 +75,15 @@ impl Unpersisted {
     #[inline(never)]
     fn filter<'e>(&mut self, store: &Partition, effects: &'e [u8]) -> Cow<'e, [u8]> {
         let is_marker = effects.is_empty();
+        for effect in effect::decode(effects).flatten() {
+            // A database may get keys that the journal lacks.
+            if let Effect::Swap { db, other } = effect
+                && !self.omitted.contains(db)
+                && (self.omitted.contains(other) || self.backfills.contains_key(&other))
+            {
+                self.backfills.insert(db, Backfill::default());
+            }
+        }
         let effects = without(self.omitted, effects);
         if is_marker || !effects.is_empty() {
             self.answered_at = None;

@@ -13,8 +13,8 @@ use stdx::stores::Stores;
 #[derive(Default)]
 pub(crate) struct AppliedRules {
     stores: Mutex<Option<Arc<Stores>>>,
-    /// Whether they mark default TTLs, which follows the feature level.
-    marks_ttls: AtomicBool,
+    /// The feature level that they follow.
+    level: Mutex<Option<cluster::FeatureLevel>>,
     is_standby: AtomicBool,
     /// Partitions whose journal may lack keys of a store that is persisted again.
     backfills: Mutex<Vec<PartitionId>>,
@@ -40,7 +40,8 @@ impl Shared {
         }
         let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
         let marks_ttls = marks_default_ttls(map);
-        let is_same_level = self.store_rules.marks_ttls.swap(marks_ttls, Relaxed) == marks_ttls;
+        let is_same_level =
+            self.store_rules.level.lock().replace(map.feature_level()) == Some(map.feature_level());
         let is_same_role =
             self.store_rules.is_standby.swap(self.node.is_standby(), Relaxed) == self.node.is_standby();
         if is_same_level
@@ -64,6 +65,9 @@ impl Shared {
             let mut state = handle.state.lock();
             state.store.set_default_ttls(ruling, marks_ttls);
             is_on_disk |= state.set_unpersisted(map, before.is_none());
+            let knows_swaps = map.feature_level() >= cluster::FeatureLevel::V0_3;
+            let unpersisted = state.unpersisted.databases;
+            state.store.allow_swaps(knows_swaps.then_some(unpersisted));
             backfills.extend(state.unpersisted.needs_backfill().then_some(handle.id));
             let garbage = state.store.take_garbage();
             drop(state);

@@ -47,6 +47,7 @@ mod scripts;
 mod search;
 mod store_rules;
 mod stores;
+mod swap;
 mod tags;
 mod time;
 mod top_keys;

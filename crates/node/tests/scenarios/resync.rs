@@ -137,6 +137,10 @@ impl Scene {
 
     fn take_back(&mut self) {
         self.begin_to_take_back();
+        self.wait_until_back();
+    }
+
+    fn wait_until_back(&mut self) {
         self.cluster.until("the replica is back", |cluster| {
             cluster.control.map.role_of(id(self.replica), cluster.partition_of(&self.tag)) == Role::InSync
         });
@@ -358,6 +362,22 @@ fn an_interrupted_sync_restarts_and_leaves_no_copy_marked_complete() {
 }
 
 #[test]
+fn a_swap_of_databases_during_a_sync_starts_it_again() {
+    for seed in 0..4 {
+        let mut scene = Scene::new(Setup { seed, keeps: false, ..KEEPS });
+        scene.crash();
+        scene.begin_to_take_back();
+        // Two swaps in a row would undo each other.
+        for swap in ["SWAPDB 0 3", "SWAPDB 3 15", "SWAPDB 15 0"].iter().cycle().take(60) {
+            scene.call(swap);
+        }
+        scene.wait_until_back();
+        scene.check_copies();
+    }
+}
+
+#[test]
 fn planted_bugs_are_caught() {
+    assert!(fails_with("swap-within-a-sync", a_swap_of_databases_during_a_sync_starts_it_again));
     assert!(fails_with("forget-the-deleted", a_resync_keeps_deletions_and_expiry_times));
 }

@@ -219,6 +219,13 @@ impl Database {
         cost
     }
 
+    /// Counts its hot values for the store that it now belongs to. Compressed values keep their dictionaries.
+    pub(crate) fn change_store(&mut self, recoder: &Recoder<'_>) {
+        if let Some(hot) = self.hot() {
+            *hot = HotValues::new(recoder.store, recoder.partition);
+        }
+    }
+
     /// Frees what only a store that compresses needs. Values that were hot or queued stay plain.
     pub(crate) fn end_compression(&mut self) {
         self.free_lent(None);

@@ -1,7 +1,8 @@
 //! The one notification of changes. State that is derived from keys subscribes here.
 //!
 //! Whatever changes a stored key (its value, expiry time or attributes) runs within
-//! [`Partition::notifying`]: an effect, a rollback, a moved value, a filter command, the sweep, a flush.
+//! [`Partition::notifying`]: an effect, a rollback, a moved value, a filter command, the sweep, a flush. Only a
+//! [swap](super::swap) tells them itself.
 //! Observers see the old state before it and the new one after it. Notifications do not nest, and one may
 //! turn out to have changed nothing. The observers are checkpoints, outgoing values, probes, search indexes and the evictor; the indexes
 //! within a database (expiry times, labels) are part of what changes.

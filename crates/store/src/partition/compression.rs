@@ -243,6 +243,12 @@ impl Partition {
         }
     }
 
+    /// After the database with this number has come from another.
+    pub(super) fn adopt_compressed(&mut self, db: u8) {
+        self.compression.iter().for_each(|attachment| attachment.compressor.pending().note_use());
+        self.with_recoder(db, Database::change_store);
+    }
+
     /// Dictionaries hold pieces of values, so they go with a flush.
     pub(super) fn drop_dictionaries(&mut self, db: u8) {
         if let Some(attachment) = &mut self.compression {

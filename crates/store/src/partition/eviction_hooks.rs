@@ -366,6 +366,19 @@ impl Partition {
         }
     }
 
+    /// Has the evictor forget the keys of a database, and learn its new ones step by step. It learns keys in the order
+    /// of their databases, so the same goes for all later ones that it has.
+    pub(super) fn enrol_again(&self, db: u8) {
+        let Some(hooks) = self.hooks.of(db) else { return };
+        let is_alike =
+            |later: &u8| *later > db && self.hooks.of(*later).is_some_and(|its| std::ptr::eq(its, hooks));
+        let databases = self.used_databases().filter(is_alike).chain([db]);
+        // Of those, it may have forgotten some already.
+        databases.filter(|db| place(*db, 0) < hooks.enrolled.get()).for_each(|db| hooks.flushed(db));
+        hooks.enrolled.set(hooks.enrolled.get().min(place(db, 0)));
+        self.room.iter().for_each(|room| room.expect_enrolment());
+    }
+
     /// Reports that a database is empty.
     fn note_flush(&self, db: u8) {
         if let Some(hooks) = self.hooks.of(db) {

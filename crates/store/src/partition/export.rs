@@ -7,8 +7,9 @@ use effect::{Cause, Effect, INVALIDATED, JsonSplice, RecordBuilder};
 use std::collections::BTreeMap;
 
 impl Partition {
-    /// Rewrites the effects of a record that was just applied. All but flushes then name a key, and the revision of
-    /// a list's splice is its length before. `None` if that takes values of more than `bytes_max`.
+    /// Rewrites the effects of a record that was just applied. All but flushes and swaps then name a key, and the revision of
+    /// a list's splice is its length before. `None` if that takes values of more than `bytes_max`, or values
+    /// that a swap has moved since.
     pub fn export(
         &self,
         effects: &mut [Effect<'_>],
@@ -21,6 +22,13 @@ impl Partition {
             matches!(effect, Effect::Install { .. } | Effect::LoadFilter { .. })
                 || whole_json && matches!(effect, Effect::SpliceJson { .. })
         };
+        let swapped = effects.iter().rposition(|it| matches!(it, Effect::Swap { .. })).unwrap_or(0);
+        let needs_value = |it: &Effect<'_>| {
+            is_sent_whole(it) || it.is_invalidation() || matches!(it, Effect::SpliceList { .. })
+        };
+        if effects[..swapped].iter().any(needs_value) {
+            return None;
+        }
         let mut whole = Vec::new();
         for effect in effects.iter().filter(|it| it.changes_keys() && !it.is_invalidation()) {
             match effect.key() {

@@ -74,8 +74,12 @@ impl Partition {
             let at = hash.into();
             let notice = match inverse {
                 Inverse::Database(_) => Notice::Database { db },
-                // Pending invalidations are in no stored key.
-                Inverse::Retired(..) | Inverse::Tombstone | Inverse::Position(_) | Inverse::Written(_) => {
+                // Pending invalidations are in no stored key, and a swap tells the observers itself.
+                Inverse::Swap(_)
+                | Inverse::Retired(..)
+                | Inverse::Tombstone
+                | Inverse::Position(_)
+                | Inverse::Written(_) => {
                     self.restore(db, key, at, inverse, now);
                     continue;
                 }
@@ -271,6 +275,7 @@ impl Partition {
             Inverse::Position(former) => {
                 self.transactions.set_metadata(effect::Metadata::StandbyPosition, &former);
             }
+            Inverse::Swap(other) => self.swap(db, other),
             Inverse::Installed(name) => self.uninstall(db, key, at, &name),
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),

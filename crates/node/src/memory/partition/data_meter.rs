@@ -86,6 +86,8 @@ pub(crate) struct DataMeter {
     pub(crate) lacks_credit: AtomicBool,
     /// Whether copies carry access data: a policy evicts, and all nodes can read that.
     pub(crate) copies_uses: AtomicBool,
+    /// A partition has keys again that the evictor does not know.
+    pub(crate) needs_enrolment: AtomicBool,
     /// Whether all nodes know the effects of values in parts.
     pub(crate) knows_parts: AtomicBool,
     /// The present cut, whether all partitions mark their records with it, and the latest mark.
@@ -124,6 +126,7 @@ impl DataMeter {
             is_on: AtomicBool::new(false),
             lacks_credit: AtomicBool::new(false),
             copies_uses: AtomicBool::new(false),
+            needs_enrolment: AtomicBool::new(false),
             knows_parts: AtomicBool::new(false),
             clock: CutClock::default(),
             marks_cuts: AtomicBool::new(false),
@@ -187,6 +190,10 @@ impl store::Room for DataMeter {
         let limit = self.limit.load(Relaxed);
         limit > 0
             && self.bytes.load(Relaxed) + self.other_bytes.load(Relaxed) > limit + limit / EXCEEDED_SHARE
+    }
+
+    fn expect_enrolment(&self) {
+        self.needs_enrolment.store(true, Relaxed);
     }
 
     fn evicts(&self) -> bool {

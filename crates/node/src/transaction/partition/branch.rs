@@ -267,7 +267,10 @@ impl State {
             let Ok(effects) = effect::decode(&branch.effects).collect::<Result<Vec<_>, _>>() else {
                 return Err(self.stop(Violation::CorruptEffects));
             };
-            effects.iter().filter(|effect| !void.contains(effect.db())).for_each(|effect| kept.push(effect));
+            effects
+                .into_iter()
+                .filter_map(|effect| effect.without(void))
+                .for_each(|effect| kept.push(&effect));
             branch.effects = kept.take();
             branch.touched.retain(|touched| !void.contains(touched.place.0));
             if branch.is_prepared {

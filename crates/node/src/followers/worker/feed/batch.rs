@@ -7,8 +7,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// About what the name of a command and the lengths of its arguments take.
 const FRAMING_BYTES: usize = 48;
 
+/// Changes in their order.
 #[derive(Default)]
 pub(super) struct Batch<'a> {
+    pub(super) phases: Vec<Phase<'a>>,
+}
+
+/// The changes between two swaps of databases, which all partitions make together.
+#[derive(Default)]
+pub(super) struct Phase<'a> {
+    /// The databases to swap at its start; `None` in the first.
+    pub(super) swapped: Option<(u8, u8)>,
     /// The databases to empty first.
     pub(super) flushed: BTreeSet<u8>,
     /// Those of one key follow each other, in their order.
@@ -68,7 +77,7 @@ pub(super) fn assemble<'a>(pull: &Pull, replies: &'a [Vec<u8>], partition_count:
     keep_whole_transactions(&mut partitions, pull);
     let (mut batch, mut stores_versions) = (Batch::default(), BTreeSet::new());
     for entries in partitions.values() {
-        let Ok(version) = batch.add(entries) else { return Outcome::Overrun };
+        let Some(version) = batch.add(entries) else { return Outcome::Overrun };
         stores_versions.insert(version);
     }
     if stores_versions.len() > 1 { Outcome::Torn(next) } else { Outcome::Whole(batch, next) }
@@ -89,43 +98,52 @@ fn keep_whole_transactions(partitions: &mut Partitions<'_>, pull: &Pull) {
     }
 }
 
-impl<'a> Batch<'a> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.flushed.is_empty() && self.changes.is_empty()
-    }
-
-    /// About the length of its commands.
-    pub(super) fn command_bytes(&self) -> usize {
-        self.changes.iter().map(|it| FRAMING_BYTES + it.key.len() + it.encoded.unwrap_or(it.key).len()).sum()
-    }
-
+impl<'a> Phase<'a> {
     /// The changes of each key, without those that a later one replaces.
     pub(super) fn by_key(&self) -> impl Iterator<Item = &[Change<'a>]> {
         self.changes
             .chunk_by(|a, b| (a.hash, a.db, a.key) == (b.hash, b.db, b.key))
             .map(|of_key| &of_key[of_key.iter().rposition(|it| it.replaces_key).unwrap_or(0)..])
     }
+}
 
-    /// Adds one partition. Returns the last version of the stores for which that has emptied databases.
-    fn add(&mut self, entries: &[Entry<&'a [u8]>]) -> Result<Option<&'a [u8]>, effect::Corrupt> {
-        let (changes, mut version) = (&mut self.changes, None);
-        let first = changes.len();
+impl<'a> Batch<'a> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.phases.iter().all(|it| it.swapped.is_none() && it.flushed.is_empty() && it.changes.is_empty())
+    }
+
+    /// About the length of its commands.
+    pub(super) fn command_bytes(&self) -> usize {
+        let changes = self.phases.iter().flat_map(|phase| &phase.changes);
+        changes.map(|it| FRAMING_BYTES + it.key.len() + it.encoded.unwrap_or(it.key).len()).sum()
+    }
+
+    /// Adds one partition. Returns the last version of the stores for which that has emptied databases. `None` if
+    /// its effects are corrupt, or it has not made the same swaps as the others.
+    fn add(&mut self, entries: &[Entry<&'a [u8]>]) -> Option<Option<&'a [u8]>> {
+        let (mut own, mut version) = (vec![Phase::default()], None);
         for mut effects in entries.iter().map(|entry| effect::decode(entry.effects)) {
             loop {
+                let Phase { flushed, changes, .. } = own.last_mut()?;
                 let start = effects.rest();
                 let up_to = |rest: &[u8]| Some(&start[..start.len() - rest.len()]);
                 if let Some((db, key)) = effects.skip_set_string() {
                     changes.push(Change::new(db, key, up_to(effects.rest()), true));
                     continue;
                 }
-                match effects.next().transpose()? {
+                match effects.next().transpose().ok()? {
                     None => break,
                     Some(Effect::Metadata { kind: Metadata::StoresVersion, record }) => {
                         version = Some(record);
                     }
                     Some(Effect::Flush { db }) => {
-                        self.flushed.insert(db);
-                        changes.extract_if(first.., |earlier| earlier.db == db).for_each(drop);
+                        flushed.insert(db);
+                        changes.retain(|earlier| earlier.db != db);
+                    }
+                    Some(Effect::Swap { db, other }) => {
+                        own.extend(
+                            (db < other).then(|| Phase { swapped: Some((db, other)), ..Phase::default() }),
+                        );
                     }
                     Some(Effect::Remove { cause: effect::Cause::Evicted, .. })
                         if stdx::planted("hide-evictions-from-followers") => {}
@@ -137,7 +155,15 @@ impl<'a> Batch<'a> {
                 }
             }
         }
-        changes[first..].sort_by_key(|it| (it.db, it.hash));
-        Ok(version)
+        if self.phases.is_empty() {
+            self.phases.extend(own.iter().map(|it| Phase { swapped: it.swapped, ..Phase::default() }));
+        }
+        own.iter().map(|it| it.swapped).eq(self.phases.iter().map(|it| it.swapped)).then_some(())?;
+        for (phase, mut own) in self.phases.iter_mut().zip(own) {
+            own.changes.sort_by_key(|it| (it.db, it.hash));
+            phase.flushed.append(&mut own.flushed);
+            phase.changes.append(&mut own.changes);
+        }
+        Some(version)
     }
 }

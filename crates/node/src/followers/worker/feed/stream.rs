@@ -1,12 +1,12 @@
 //! What a follower gets after its snapshot (`docs/formats/replication.md`).
 
-use super::batch::{Batch, Change};
+use super::batch::{Batch, Change, Phase};
 use crate::cuts::clock::CUT_PERIOD;
 
 use crate::worker::env::Env;
 use commands::follower::{Capabilities, Translator};
 
-use effect::RecordBuilder;
+use effect::{Effect, RecordBuilder};
 use protocol::{Reply, Version, encode_command};
 
 /// Longest argument of REPLAY, which takes any number of them.
@@ -33,8 +33,12 @@ pub(super) fn write_for_redis(
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
     let mut translator = Translator::new(capabilities, out);
-    let flushes = batch.flushed.iter().map(|&db| effect::Effect::Flush { db });
-    flushes.chain(batch.by_key().flatten().map(Change::effect)).try_for_each(|effect| translator.add(&effect))
+    batch.phases.iter().try_for_each(|phase| {
+        let swap = phase.swapped.map(|(db, other)| Effect::Swap { db, other });
+        let flushes = phase.flushed.iter().map(|&db| Effect::Flush { db });
+        let changes = phase.by_key().flatten().map(Change::effect);
+        swap.into_iter().chain(flushes).chain(changes).try_for_each(|effect| translator.add(&effect))
+    })
 }
 
 /// Empties `out` into `send` whenever that has a block, and leaves the rest in it.
@@ -45,6 +49,15 @@ pub(super) fn write_for_standby(
     out: &mut Vec<u8>,
     mut send: impl FnMut(&[u8]),
 ) {
+    batch.phases.iter().for_each(|phase| write_phase(env, phase, out, &mut send));
+    let age_ms = env.shared.cuts.present().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
+    encode_command(
+        out,
+        &["REPLCONF", "CUT", &cut.to_string(), &env.wall.0.saturating_sub(age_ms).to_string()],
+    );
+}
+
+fn write_phase(env: &Env, phase: &Phase<'_>, out: &mut Vec<u8>, send: &mut impl FnMut(&[u8])) {
     let stores = env.shared.stores();
     // The standby has been told of a dropped store already.
     let exists = |db: u8| u16::from(db) < env.shared.dialect.databases() || stores.of_db(db).is_some();
@@ -54,12 +67,15 @@ pub(super) fn write_for_standby(
             encode_command(out, &["SELECT", &db.to_string()]);
         }
     };
-    for db in batch.flushed.iter().copied().filter(|db| exists(*db)) {
+    if let Some((db, other)) = phase.swapped {
+        encode_command(out, &["SWAPDB", &db.to_string(), &other.to_string()]);
+    }
+    for db in phase.flushed.iter().copied().filter(|db| exists(*db)) {
         select(db, out);
         encode_command(out, &["FLUSHDB"]);
     }
     let mut joined = RecordBuilder::new();
-    for of_key in batch.by_key().filter(|it| exists(it[0].db)) {
+    for of_key in phase.by_key().filter(|it| exists(it[0].db)) {
         let effects = match of_key {
             [Change { encoded: Some(only), .. }] => only,
             _ => {
@@ -80,9 +96,4 @@ pub(super) fn write_for_standby(
             out.clear();
         }
     }
-    let age_ms = env.shared.cuts.present().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
-    encode_command(
-        out,
-        &["REPLCONF", "CUT", &cut.to_string(), &env.wall.0.saturating_sub(age_ms).to_string()],
-    );
 }
