@@ -14,8 +14,8 @@ use crate::relay;
 const BUSY_PERIOD: Duration = Duration::from_millis(5);
 /// Polling interval while every partition is in place.
 const QUIET_PERIOD: Duration = Duration::from_millis(20);
-/// Polling interval in a single-node cluster, unless the map changes.
-const ALONE_PERIOD: Duration = Duration::from_millis(250);
+/// Polling interval at rest and in a single-node cluster, unless the map changes.
+const IDLE_PERIOD: Duration = Duration::from_millis(250);
 /// Timeout for one batch. After it, the map shows the outcome.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Longest wait for the map in which the changes are.
@@ -33,7 +33,7 @@ pub(super) async fn run(core: Arc<Core>) {
                 settled = (map.version, is_known_settled(&map));
             }
             let pause = match settled.1 {
-                true if map.is_sole_member(core.me.node) => ALONE_PERIOD,
+                true if map.is_sole_member(core.me.node) || core.plane.is_at_rest(now) => IDLE_PERIOD,
                 true => QUIET_PERIOD,
                 false => BUSY_PERIOD,
             };

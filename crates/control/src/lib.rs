@@ -417,6 +417,8 @@ impl Control {
             return;
         }
         core.plane.hand_over_all();
+        // Ends the pause of the task that proposes them.
+        core.in_force.send_modify(|_| {});
         let is_done = || {
             let map = core.raft.map();
             *core.in_force.borrow() >= map.version

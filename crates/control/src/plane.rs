@@ -40,6 +40,10 @@ pub trait Plane: Send + Sync + 'static {
     fn may_serve(&self, now: Mono) -> bool;
     /// Whether a worker has been in one turn for so long that this node should be failed over.
     fn is_stuck(&self, now: Mono) -> bool;
+    /// Whether nothing has happened lately.
+    fn is_at_rest(&self, _now: Mono) -> bool {
+        false
+    }
     /// Publishes a message to subscribers on this node.
     fn announce(&self, channel: &[u8], message: &[u8]);
     /// Changes that this node wants as primary; at most one batch is outstanding.
@@ -256,6 +260,10 @@ impl Plane for NodePlane {
 
     fn is_stuck(&self, now: Mono) -> bool {
         self.shared.longest_turn(now) > TURN_MAX
+    }
+
+    fn is_at_rest(&self, now: Mono) -> bool {
+        self.shared.is_at_rest(now)
     }
 
     fn announce(&self, channel: &[u8], message: &[u8]) {

@@ -276,10 +276,13 @@ impl Server {
     ) -> Result<ExitCode, AnyError> {
         let Server { http_runtime, threads, node, config, .. } = &self;
         let shared = &node.shared;
-        let limited = Arc::clone(shared);
-        let _memory_thread = MemoryThread::start(node.allocator, !config.disable_thp, move || {
-            limited.limits().memory_bytes_max
-        });
+        let (limited, resting) = (Arc::clone(shared), Arc::clone(shared));
+        let _memory_thread = MemoryThread::start(
+            node.allocator,
+            !config.disable_thp,
+            move || limited.limits().memory_bytes_max,
+            move || resting.is_at_rest(resting.clock().mono()),
+        );
         http_runtime.spawn(scan_for_big_keys(Arc::clone(shared)));
         if let Some(name) = config.directives.advertised_name() {
             http_runtime.spawn(advertise::watch(name, advertised));

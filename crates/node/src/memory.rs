@@ -72,12 +72,14 @@ impl Memory {
         }
     }
 
-    /// One worker calls this twenty times a second, and once a second it `is_thorough`.
-    pub(crate) fn maintain(&self, routing: &Routing, limits: &Limits, is_thorough: bool, now: Mono) {
-        if limits.has_budget() || is_thorough {
-            self.usage.choose_counting_step(|db| self.store_limits.is_tight(db));
-            self.usage.survey(now);
-        }
+    /// Counts what is in use. One worker calls this twenty times a second if there is a budget, unless at rest.
+    pub(crate) fn survey(&self, now: Mono) {
+        self.usage.choose_counting_step(|db| self.store_limits.is_tight(db));
+        self.usage.survey(now);
+    }
+
+    /// Measures what could be evicted, as often.
+    pub(crate) fn survey_victims(&self, routing: &Routing, limits: &Limits, now: Mono) {
         self.credits.survey_victims(routing, limits, now);
         if !routing.is_primary_of_any() && !planted("keep-the-evictor-through-a-hang") {
             // Its clock would stand still, and take all keys of its next partitions for equally new.

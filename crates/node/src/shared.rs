@@ -374,6 +374,11 @@ impl Shared {
         self.node.longest_turn(now)
     }
 
+    /// Whether no request, record or background work has come lately.
+    pub fn is_at_rest(&self, now: Mono) -> bool {
+        self.node.is_at_rest(now)
+    }
+
     /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
     pub fn may_serve(&self, now: Mono) -> bool {
         self.node.may_serve(now)

@@ -107,6 +107,8 @@ const RETRY_PERIOD: Duration = Duration::from_millis(5);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How often to check for timeouts.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
+/// How often a node at rest looks at its partitions all the same. Its replicas expect to hear of it within a second.
+const REST_PERIOD: Duration = Duration::from_millis(500);
 
 /// Completion records are dropped ahead of time once a worker has got so many bytes of their replies.
 const KEPT_REPLY_BYTES_MAX: usize = 1024 * 1024;
@@ -121,6 +123,11 @@ struct Timers {
     cut_at: Mono,
     /// When the completion records last became a second older.
     aged_at: Mono,
+    /// Whether the node was at rest at the last tick, and when the partitions are looked at all the same.
+    is_at_rest: bool,
+    survey_at: Mono,
+    /// Whether clients were blocked on this worker's partitions at the last look.
+    has_blocked: bool,
 }
 
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
@@ -191,6 +198,7 @@ impl Worker {
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.settings.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
+            self.env.note_work();
             self.peers.send_settings(&self.env, &mut self.queues);
         }
         self.refresh_routing();
@@ -280,8 +288,8 @@ impl Worker {
             self.fan_outs.needs_timer() || self.peers.awaits_disk() || self.stores.is_busy(&self.env);
         let next = if waits || repeats || !self.peers.ids.in_doubt.is_empty() || self.blocking.has_retries() {
             retry_at.min(timeout_at)
-        } else if self.peers.outbound().is_empty() {
-            // Without links there is no replica to attach.
+        } else if self.peers.outbound().is_empty() || self.timers.is_at_rest {
+            // There is no replica to attach.
             timeout_at
         } else {
             timeout_at.min(attach_at)
@@ -304,8 +312,12 @@ impl Worker {
     #[inline(never)]
     pub fn tick(&mut self) {
         self.begin_turn();
-        self.queues.observer.tick(&self.env, !self.peers.outbound().is_empty());
-        self.peers.probe(&self.env, &mut self.queues);
+        let is_surveying = self.note_rest();
+        let period = if self.timers.is_at_rest { TIMEOUT_PERIOD } else { ATTACH_PERIOD };
+        self.queues.observer.tick(&self.env, (!self.peers.outbound().is_empty()).then_some(period));
+        if is_surveying {
+            self.peers.probe(&self.env, &mut self.queues);
+        }
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
             self.retry_waiting();
@@ -317,7 +329,7 @@ impl Worker {
             self.peers.send_settings(&self.env, &mut self.queues);
             self.peers.send_to_primaries(&mut self.queues, true);
             self.env.memory.eviction.digest();
-            self.maintain_memory();
+            self.maintain_memory(is_surveying);
             if self.env.index == 0 {
                 self.env.shared.telemetry.time_out_hot_key_tracking(self.env.now);
                 follow_subscribers(&self.env.shared);
@@ -335,8 +347,10 @@ impl Worker {
             self.sender().send_missed_channels();
             self.sender().time_out_renames();
             self.sender().send_subscriptions();
-            self.local().sweep_blocked();
-            self.cron.begin_expiry(&self.env);
+            if is_surveying || self.timers.has_blocked {
+                self.timers.has_blocked = self.local().sweep_blocked();
+            }
+            self.cron.begin_expiry(&self.env, is_surveying);
             self.clients.refresh_records(&self.env);
             self.env.shared.clients.end_pause(self.env.now);
         }
@@ -357,7 +371,7 @@ impl Worker {
             self.peers.report_cuts(&self.env, &mut self.queues);
         }
         time_out_blocked(self);
-        if self.env.now >= self.timers.attach_at {
+        if is_surveying && self.env.now >= self.timers.attach_at {
             self.timers.attach_at = self.env.now + ATTACH_PERIOD;
             attach_peers(&mut self.peers, &self.env, &mut self.queues, &mut self.notify);
         }
@@ -366,6 +380,24 @@ impl Worker {
         self.queues.should_retry |=
             self.queues.searches.advance(self.env.now, self.env.node.config.forward_timeout);
         self.end_turn();
+    }
+
+    /// Returns whether this tick looks at the partitions: at rest they stay as they are.
+    fn note_rest(&mut self) -> bool {
+        let env = &self.env;
+        if self.enforcer.has_work(env)
+            || self.cron.is_busy()
+            || !self.backups.is_empty()
+            || self.transactions.is_busy()
+        {
+            env.note_work();
+        }
+        let is_due = env.now >= self.timers.timeout_at && env.now >= self.timers.survey_at;
+        if is_due {
+            self.timers.survey_at = env.now + REST_PERIOD;
+        }
+        self.timers.is_at_rest = env.node.is_at_rest(env.now);
+        is_due || !self.timers.is_at_rest
     }
 
     fn retry_waiting(&mut self) {
@@ -382,7 +414,7 @@ impl Worker {
     }
 
     /// Twenty times a second.
-    fn maintain_memory(&mut self) {
+    fn maintain_memory(&mut self, is_surveying: bool) {
         self.maintain_completions();
         self.survey_buffers();
         let env = &self.env;
@@ -392,8 +424,16 @@ impl Worker {
             env.shared
                 .backups
                 .maintain(env.limits.memory_bytes_max, env.now, || env.shared.drop_unwanted_now());
-            env.memory.maintain(&env.routing, &env.limits, is_thorough, env.now);
-            self.peers.ask_for_credit(env, &mut self.queues);
+            if is_surveying && (env.limits.has_budget() || is_thorough || self.timers.is_at_rest) {
+                env.memory.survey(env.now);
+            }
+            if env.limits.has_budget() || is_thorough {
+                env.memory.usage.grant_reservations();
+            }
+            if is_surveying {
+                env.memory.survey_victims(&env.routing, &env.limits, env.now);
+                self.peers.ask_for_credit(env, &mut self.queues);
+            }
         }
         self.accesses.step(env, &mut self.peers, &mut self.queues);
         self.enforcer.make_room(env, &mut self.queues, Duration::ZERO);
@@ -419,6 +459,7 @@ impl Worker {
         let all = self.env.node.take_mail(self.env.index);
         self.env.stat(Counter::WakeUps, u64::from(!all.is_empty()));
         for mail in all {
+            self.env.note_work();
             match mail {
                 Mail::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
                 Mail::Unlocked(partition) => self.queues.unlocked.push(partition),
@@ -481,6 +522,7 @@ impl Worker {
         if self.env.node.topology.routing_version() != self.env.routing.version().0 {
             let before = std::mem::replace(&mut self.env.routing, self.env.node.routing());
             self.env.partition_locks = self.env.node.partition_locks();
+            self.env.note_work();
             self.notifier().invalidate_moved(&before);
             report_lost_events(&self.env, &before);
             self.enforcer.note_down(&self.env, &before.map);

@@ -19,7 +19,7 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_millis(100);
 /// Periods between purges: as often as mimalloc would. Memory reused sooner costs no page faults.
 const PERIODS_PER_PURGE: u64 = 10;
-/// With a limit, how often per period the resident size is checked.
+/// With a limit, how often per period the resident size is checked, unless the node is at rest.
 const LOOKS_PER_PERIOD: u32 = 10;
 /// Purge at once when the limit is exceeded by this share, and again after each further quarter of that.
 const EXCESS_SHARE: u64 = 10;
@@ -55,13 +55,15 @@ impl MemoryThread {
         allocator: Allocator,
         #[cfg_attr(not(target_os = "linux"), allow(unused_variables))] makes_huge_pages: bool,
         limit: impl Fn() -> u64 + Send + 'static,
+        is_at_rest: impl Fn() -> bool + Send + 'static,
     ) -> MemoryThread {
         let (alive, ended) = mpsc::channel();
         let started = std::thread::Builder::new().name("memory".into()).spawn(move || {
             #[cfg(target_os = "linux")]
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
             let (mut periods, mut least_resident) = (0, 0);
-            while wait_a_period(&ended, allocator, limit(), &mut least_resident) {
+            let looks = || if is_at_rest() { 1 } else { LOOKS_PER_PERIOD };
+            while wait_a_period(&ended, allocator, limit(), looks(), &mut least_resident) {
                 periods += 1;
                 if periods % PERIODS_PER_PURGE == 0 {
                     allocator.purge();
@@ -87,6 +89,7 @@ fn wait_a_period(
     ended: &mpsc::Receiver<()>,
     allocator: Allocator,
     limit: u64,
+    looks: u32,
     least_resident: &mut u64,
 ) -> bool {
     let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
@@ -94,7 +97,7 @@ fn wait_a_period(
         release_large_blocks(u64::MAX);
         return sleeps(PERIOD);
     }
-    (0..LOOKS_PER_PERIOD).all(|_| {
+    (0..looks).all(|_| {
         let resident = resident_bytes();
         let excess = limit / EXCESS_SHARE;
         release_large_blocks(if resident > limit - excess { 0 } else { excess });
@@ -106,7 +109,7 @@ fn wait_a_period(
             allocator.purge();
             *least_resident = resident_bytes();
         }
-        sleeps(PERIOD / LOOKS_PER_PERIOD)
+        sleeps(PERIOD / looks)
     })
 }
 

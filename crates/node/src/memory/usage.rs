@@ -250,7 +250,7 @@ impl Usage {
         Some(queue.request(bytes, waker(), budget.saturating_sub(transit)))
     }
 
-    /// Recounts all partitions, to catch unreported changes, and estimates the overhead. Runs at ~20 Hz.
+    /// Recounts all partitions, to catch unreported changes, and estimates the overhead.
     pub(crate) fn survey(&self, now: Mono) {
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
@@ -284,6 +284,10 @@ impl Usage {
             self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
         self.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
         self.data.other_bytes.store(self.overhead_bytes.load(Relaxed) + self.bytes_beside_data(), Relaxed);
+    }
+
+    /// Grants the reservations that there is room for now.
+    pub(crate) fn grant_reservations(&self) {
         for queue in [&self.client_reservations, &self.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
             queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);

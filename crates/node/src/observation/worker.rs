@@ -40,6 +40,7 @@ use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Run};
 use std::fmt::Display;
 use std::ops::Range;
+use std::time::Duration;
 use stdx::Mono;
 
 /// What a worker keeps in order to observe its requests.
@@ -171,10 +172,10 @@ impl Observer {
         }
     }
 
-    /// Call at each tick of the worker.
-    pub(crate) fn tick(&mut self, env: &Env, has_peers: bool) {
+    /// Call at each tick of the worker. One that has peers says how soon it will tick again.
+    pub(crate) fn tick(&mut self, env: &Env, period: Option<Duration>) {
         self.logged_batches = 0;
-        self.stalls.tick(env, has_peers);
+        self.stalls.tick(env, period);
     }
 }
 

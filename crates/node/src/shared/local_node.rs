@@ -26,11 +26,19 @@ use store::Garbage;
 const DECAY_SHARE: u64 = 8;
 /// Messages that an empty mailbox keeps room for.
 const MAIL_KEPT_MAX: usize = 256;
+/// A node is at rest once no worker has had work for so long.
+const REST_DELAY: Duration = Duration::from_millis(250);
+
+/// When a worker began its last turn, and when it last had work, in nanoseconds.
+#[derive(Default)]
+struct Activity {
+    turn_at: AtomicU64,
+    worked_at: AtomicU64,
+}
 
 /// Its padded field also keeps it off the cache lines of its neighbours.
 struct Mailbox {
-    /// When the worker began its last turn, in nanoseconds.
-    turn_at: CachePadded<AtomicU64>,
+    activity: CachePadded<Activity>,
     mail: Mutex<Vec<Mail>>,
     waker: RwLock<Option<Waker>>,
     awake: AtomicBool,
@@ -56,7 +64,7 @@ pub(crate) struct LocalNode {
 impl LocalNode {
     pub(super) fn new(config: NodeConfig, clock: Clock, platform: Arc<dyn Platform>) -> LocalNode {
         let mailbox = || Mailbox {
-            turn_at: CachePadded::default(),
+            activity: CachePadded::default(),
             mail: Mutex::new(Vec::new()),
             waker: RwLock::new(None),
             awake: AtomicBool::new(false),
@@ -129,12 +137,25 @@ impl LocalNode {
     /// A worker begins a turn.
     #[inline]
     pub(crate) fn turn_begun(&self, worker: usize, now: Mono) {
-        self.mailboxes[worker].turn_at.store(now.0, Ordering::Relaxed);
+        self.mailboxes[worker].activity.turn_at.store(now.0, Ordering::Relaxed);
+    }
+
+    /// A worker has done or found something that may change a partition.
+    #[inline]
+    pub(crate) fn note_work(&self, worker: usize, now: Mono) {
+        self.mailboxes[worker].activity.worked_at.store(now.0, Ordering::Relaxed);
+    }
+
+    /// Whether nothing has happened lately. Periodic tasks then seldom look at the partitions.
+    pub(crate) fn is_at_rest(&self, now: Mono) -> bool {
+        let has_rested =
+            |it: &Mailbox| now >= Mono(it.activity.worked_at.load(Ordering::Relaxed)) + REST_DELAY;
+        self.mailboxes.iter().all(has_rested) && !self.serving.is_stopping()
     }
 
     /// How long a worker has been in its current turn; an idle one starts several per second.
     pub(crate) fn turn_time(&self, worker: usize, now: Mono) -> Duration {
-        match self.mailboxes[worker].turn_at.load(Ordering::Relaxed) {
+        match self.mailboxes[worker].activity.turn_at.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
             begun => now.since(Mono(begun)),
         }

@@ -210,6 +210,14 @@ pub(crate) enum Frame<'a> {
     Cuts(u8, &'a [u8]),
 }
 
+impl Frame<'_> {
+    /// Whether nodes at rest send it too.
+    pub(crate) fn is_periodic(&self) -> bool {
+        use memory::wire::Message::{MayUse, Uses};
+        matches!(self, Frame::Timing(_) | Frame::Cuts(..) | Frame::Credit(Uses { .. } | MayUse { .. }))
+    }
+}
+
 /// The bytes are not a frame of this version: the link is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Malformed;

@@ -85,12 +85,14 @@ pub(crate) fn attach_peers(
             Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
             stage => stage != Stage::Diverged,
         };
-        let is_lagging = handle.state.try_lock().is_some_and(|mut state| {
-            state.primary().is_some_and(|primary| {
-                let last = primary.last().counter;
-                primary.peers().iter().any(|peer| wants(peer, last, primary.committed()))
-            })
-        });
+        let Some(mut state) = handle.state.try_lock() else { continue };
+        let Some(primary) = state.primary() else { continue };
+        let last = primary.last().counter;
+        let is_lagging = primary.peers().iter().any(|peer| wants(peer, last, primary.committed()));
+        if is_lagging || primary.peers().iter().any(|peer| peer.acked < last) {
+            env.note_work();
+        }
+        drop(state);
         if is_lagging {
             attach_partition(peers, env, queues, notify, handle.id);
         }

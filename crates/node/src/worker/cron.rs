@@ -29,6 +29,11 @@ impl Cron {
         self.index_at.map_or(next, |at| next.min(at))
     }
 
+    /// Whether values are being compressed or indexed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_compressing || self.index_at.is_some()
+    }
+
     /// Does a short step of each kind of work that is due.
     pub(crate) fn tick(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
         if self.expiry.is_under_way() {

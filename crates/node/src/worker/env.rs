@@ -101,6 +101,12 @@ impl Env {
         self.node.count(self.index, counter, by);
     }
 
+    /// Keeps the node from resting.
+    #[inline]
+    pub(crate) fn note_work(&self) {
+        self.node.note_work(self.index, self.now);
+    }
+
     pub(crate) fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
         ReplyTo { worker: self.worker(), owner, slot }
     }

@@ -5,24 +5,24 @@ use std::ops::Range;
 use std::time::Duration;
 use stdx::Mono;
 
-/// A longer gap between two ticks is a stall. A worker with peers ticks at least every 20 ms.
-const GAP_MAX: Duration = Duration::from_millis(50);
+/// A tick that is later than this ends a stall.
+const DELAY_MAX: Duration = Duration::from_millis(30);
 
 /// The gaps between a worker's ticks.
 #[derive(Default)]
 pub(crate) struct Stalls {
-    /// `None` without peers.
-    ticked_at: Option<Mono>,
+    /// The last tick, and the longest planned wait for the next; `None` without peers.
+    ticked: Option<(Mono, Duration)>,
     last: Range<Mono>,
 }
 
 impl Stalls {
-    pub(super) fn tick(&mut self, env: &Env, has_peers: bool) {
+    pub(super) fn tick(&mut self, env: &Env, period: Option<Duration>) {
         if let Some(stall) = self.ending_at(env.now) {
             env.shared.telemetry.delays.lock().add_stall(stall.start, env.now);
             self.last = stall;
         }
-        self.ticked_at = has_peers.then_some(env.now);
+        self.ticked = period.map(|period| (env.now, period));
     }
 
     /// The nanoseconds from `since` to `now` that belong to the latest stall.
@@ -34,6 +34,6 @@ impl Stalls {
     }
 
     fn ending_at(&self, now: Mono) -> Option<Range<Mono>> {
-        self.ticked_at.filter(|at| now.since(*at) > GAP_MAX).map(|at| at..now)
+        self.ticked.filter(|(at, period)| now.since(*at) > *period + DELAY_MAX).map(|(at, _)| at..now)
     }
 }

@@ -1,6 +1,7 @@
 //! Active expiry: expired keys are removed, as effects, from the partitions that this node is primary of.
 //!
 //! Twenty times a second a *round* begins, which goes through the worker's partitions until nothing is due.
+//! On a node at rest it waits for the earliest deadline that the last round has seen.
 //! It runs in slices, one per turn of the event loop, so that no client waits for more than one slice,
 //! however many keys expire at the same moment. The loop does not sleep during a round.
 //!
@@ -59,6 +60,8 @@ pub(crate) struct Expiry {
     is_impatient: bool,
     /// What was spent of [`SEARCH_MAX`].
     searched: usize,
+    /// The earliest deadline in the partitions that the last round has looked at.
+    next_due: Option<Wall>,
 }
 
 impl Expiry {
@@ -71,6 +74,7 @@ impl Expiry {
         (self.is_impatient, self.is_behind, self.searched) = (false, is_behind, 0);
         if self.round_at.is_none() {
             (self.round_at, self.slice_end, self.clean) = (Some(now), now, 0);
+            self.next_due = None;
         }
     }
 
@@ -88,8 +92,11 @@ impl Expiry {
 }
 
 impl Cron {
-    /// A round is due.
-    pub(crate) fn begin_expiry(&mut self, env: &Env) {
+    /// Begins a round if the partitions `may_have_changed`, or something in them is due.
+    pub(crate) fn begin_expiry(&mut self, env: &Env, may_have_changed: bool) {
+        if !may_have_changed && self.expiry.next_due.is_none_or(|at| env.wall < at) {
+            return;
+        }
         let is_behind = env.now.0 < env.shared.expiry_behind_until.load(Ordering::Relaxed);
         self.expiry.begin(env.now, is_behind);
     }
@@ -115,6 +122,9 @@ impl Cron {
             let removed = partition_locks
                 .get(PartitionId(id))
                 .map_or(0, |handle| self.expire_in(env, queues, notify, handle, wanted));
+            if removed > 0 {
+                env.note_work();
+            }
             budget = budget.saturating_sub(removed);
             self.expiry.clean = if removed < wanted { self.expiry.clean + 1 } else { 0 };
         }
@@ -132,7 +142,7 @@ impl Cron {
     ) -> usize {
         let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_TIMEOUT };
         let Some(mut state) = handle.state.try_lock_for(patience) else {
-            self.expiry.is_impatient = true;
+            (self.expiry.is_impatient, self.expiry.next_due) = (true, Some(env.wall));
             return 0;
         };
         let swept = state.sweep(keys_max, self.expiry.searched < SEARCH_MAX, env.wall);
@@ -155,6 +165,7 @@ impl Cron {
         let removed =
             state.expire(env.wall, env.now, keys_max, env.node.stats.of(env.index), notes.as_deref_mut());
         let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
+        self.expiry.next_due = self.expiry.next_due.into_iter().chain(state.store.next_due_of_any()).min();
         if removed + fields + swept.work == 0 {
             return 0;
         }

@@ -130,6 +130,7 @@ impl Worker {
         let began = self.env.node.clock.mono();
         self.env.now = began;
         let mut frames = 0;
+        let mut periodic_frames = 0;
         let mut timed_to = 0;
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
@@ -147,6 +148,7 @@ impl Worker {
             match frame::decode(bytes) {
                 Ok(Some((frame, len))) => {
                     let is_quick = matches!(frame, Frame::Response { .. } | Frame::Replication { .. });
+                    periodic_frames += u64::from(!is_quick && frame.is_periodic());
                     handle_frame(self, link_id, peer, frame, &mut run, &mut released);
                     (at, frames) = (at + len, frames + 1);
                     if is_quick && at - timed_to < UNTIMED_BYTES_MAX {
@@ -167,6 +169,9 @@ impl Worker {
         }
         handle_run(self, link_id, peer, &mut run, &mut released);
         self.env.stat(Counter::LinkFrames, frames);
+        if frames > periodic_frames {
+            self.env.note_work();
+        }
         release_all(self, &mut released, ReleasedBy::Replica(peer.node));
         self.queues.released = released;
         if let Some(link) = self.peers.link_mut(link_id) {
@@ -196,6 +201,7 @@ impl Worker {
     pub fn link_closed(&mut self, link_id: SlabId) {
         self.env.now = self.env.node.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
+        self.env.note_work();
         self.env.shared.listeners.listen(&self.env.node, listener(&self.env, Some(link_id)), false);
         self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
         follow_subscribers(&self.env.shared);

@@ -67,6 +67,7 @@ impl Worker {
         if !std::mem::replace(&mut connection.active, true) {
             self.clients.active.push(conn_id);
         }
+        self.env.note_work();
         let mut at = 0;
         let mut missing = 0;
         while !connection.closing {

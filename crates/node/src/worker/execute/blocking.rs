@@ -83,9 +83,10 @@ impl LocalRunner<'_> {
     }
 
     /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
-    pub(crate) fn sweep_blocked(&mut self) {
+    /// Returns whether any are still blocked.
+    pub(crate) fn sweep_blocked(&mut self) -> bool {
         if !self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
-            return;
+            return false;
         }
         let me = self.env.index;
         let workers = self.env.node.config.workers;
@@ -105,6 +106,7 @@ impl LocalRunner<'_> {
             self.env.shared.clients.has_blocked.store(false, Ordering::Relaxed);
         }
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        any
     }
 }
 
