@@ -98,6 +98,7 @@ pub struct ServerPlatform {
     /// What that thread held when this began, in bytes.
     apart_before: AtomicI64,
     memory_at_start: u64,
+    system_memory: u64,
     /// The thread that frees large values.
     discarded: LazyFreeThread,
     background: BackgroundThread,
@@ -147,6 +148,7 @@ impl ServerPlatform {
             persistence: OnceLock::new(),
             redis_data: OnceLock::new(),
             tls: OnceLock::new(),
+            system_memory: memory_limit::bytes(),
             memory_peak: AtomicU64::new(0),
             apart: AtomicUsize::new(NO_THREAD),
             apart_before: AtomicI64::new(0),
@@ -418,6 +420,10 @@ impl Platform for ServerPlatform {
             }
         };
         Some(held.saturating_sub(self.memory_at_start + apart))
+    }
+
+    fn system_memory(&self) -> u64 {
+        self.system_memory
     }
 
     fn set_apart(&self, is_apart: bool) {

@@ -96,6 +96,10 @@ pub trait Platform: Send + Sync {
     fn memory_used(&self) -> Option<u64> {
         None
     }
+    /// What the container or machine lets the process use, in bytes; 0 if that is not known.
+    fn system_memory(&self) -> u64 {
+        0
+    }
     /// Excludes the calling thread's allocations from `memory_used`, or includes them again: snapshot buffers
     /// are short-lived and must not cause evictions.
     fn set_apart(&self, _is_apart: bool) {}

@@ -36,6 +36,8 @@ const STEP_SHARE_OF_FREE: u64 = 4;
 const STEP_SHARE_MIN: u64 = 256;
 /// A primary that has not asked for so long is not counted on.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Even a node without keys needs so much.
+const EMPTY_BYTES_MIN: u64 = 16 * 1024;
 /// Idle times count as equal within this difference: they are measured at different moments.
 const IDLE_TOLERANCE_MS: u64 = 150;
 /// Times of use are whole seconds.
@@ -318,9 +320,11 @@ impl Credits {
         }
     }
 
-    /// Whether a full node takes one of these for full too. After a CONFIG SET, their credits do not tell yet.
+    /// Whether a full node takes one of these for full too. After a CONFIG SET their credits do not tell yet, but
+    /// even an empty node may exceed the new limit.
     pub(crate) fn may_be_full(&self, nodes: &[NodeId], now: Mono) -> bool {
-        now.since(Mono(self.limit_set_at.load(Relaxed))) < SILENCE_MAX
+        let is_new = now.since(Mono(self.limit_set_at.load(Relaxed))) < SILENCE_MAX;
+        is_new && self.usage.limit() <= self.usage.overhead_bytes.load(Relaxed).max(EMPTY_BYTES_MIN)
             || self.is_refused_by(nodes.iter().copied())
     }
 

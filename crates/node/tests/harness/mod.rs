@@ -45,6 +45,8 @@ pub(crate) struct Setup {
     pub(crate) limited: Option<(usize, u64, Policy)>,
     /// The `maxmemory` of the others, under the same policy; 0 for no limit.
     pub(crate) others_limit: u64,
+    /// The memory of each node's machine; 0 if it is not known.
+    pub(crate) system_memory: u64,
     /// The directives `stream-idmp-*`.
     pub(crate) idempotence: effect::IdempotenceLimits,
     /// Nodes serve stale reads while there is no quorum.
@@ -83,6 +85,7 @@ impl Default for Setup {
             keeps: false,
             limited: None,
             others_limit: 0,
+            system_memory: 0,
             idempotence: effect::IdempotenceLimits::INITIAL,
             stale_reads: false,
             replica_reads: true,
@@ -405,6 +408,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         limits,
         proposals: Arc::clone(&proposals),
         allocated: Arc::clone(&allocated),
+        system_memory: setup.system_memory,
         ..platform::TestPlatform::default()
     };
     let purges = Arc::clone(&platform.purges);

@@ -16,6 +16,7 @@ pub(crate) struct TestPlatform {
     pub(crate) events: AtomicU32,
     /// What the allocator is said to hold; 0 if it does not count.
     pub(crate) allocated: Arc<AtomicU64>,
+    pub(crate) system_memory: u64,
     /// How often a worker has purged its memory.
     pub(crate) purges: Arc<AtomicU64>,
 }
@@ -49,6 +50,10 @@ impl Platform for TestPlatform {
 
     fn limits(&self) -> Limits {
         Limits { events: Events::from_bits(self.events.load(Ordering::Relaxed)), ..self.limits }
+    }
+
+    fn system_memory(&self) -> u64 {
+        self.system_memory
     }
 
     fn memory_used(&self) -> Option<u64> {

@@ -298,6 +298,24 @@ fn short_commands_of_a_multi_allocate_only_so_much() {
 }
 
 #[test]
+fn a_script_writes_all_that_fits_if_the_system_has_room_for_its_copies() {
+    const LIMIT: u64 = 16 << 20;
+    for (system_memory, keys, expected) in [(1 << 30, 500, "(1)"), (1 << 30, 1_000, "-OOM"), (2 * LIMIT, 500, "-OOM")] {
+        let limited = Some((0, LIMIT, Policy::NoEviction));
+        let setup = Setup { nodes: 2, copies: 2, limited, others_limit: LIMIT, system_memory, ..Setup::default() };
+        let mut cluster = Cluster::settled(setup);
+        let client = cluster.connect(0);
+        let script = format!(
+            "local v = string.rep('x', 20000) for i = 1, {keys} do redis.call('SET', '{{a}}' .. i, v) end return 1"
+        );
+        cluster.send_words(client, &[b"EVAL", script.as_bytes(), b"1", b"{a}"]);
+        let reply = crate::harness::client::text(&cluster.wait(client));
+        assert!(reply.starts_with(expected), "{keys} keys in {system_memory} bytes: {reply}");
+        cluster.check(client, "DBSIZE", &format!("({})", if expected == "(1)" { keys } else { 0 }));
+    }
+}
+
+#[test]
 fn a_multi_queues_only_what_fits() {
     let mut cluster = unequal(2, 100, "allkeys-lru");
     let (client, set) = (cluster.connect(0), format!("SET key {}", "v".repeat(20_000)));

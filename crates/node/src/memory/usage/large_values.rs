@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A value of more than so many parts moves in parts.
 const WHOLE_PARTS_MAX: u64 = 4;
+/// Scripts and transactions may take this share of what the system has beyond `maxmemory`.
+const SYSTEM_SHARE: u64 = 2;
 
 impl Usage {
     /// Makes smaller values move in parts, for simulations.
@@ -45,6 +47,14 @@ impl Usage {
         bytes <= 2 * LARGE_BYTES as u64
             || bytes / 2 <= self.whole_bytes_max()
             || bytes * copies <= self.room_up_to(self.excess_bytes_max())
+            || self.fits_beside_data(bytes, copies)
+    }
+
+    /// As in Redis, the copies need not fit in `maxmemory` while the data does. But the system must have room for them.
+    #[cold]
+    fn fits_beside_data(&self, bytes: u64, copies: u64) -> bool {
+        let spare = self.node.platform.system_memory().saturating_sub(self.limit() + self.excess_bytes_max());
+        bytes.max(self.needed_bytes()) <= self.limit() && bytes * copies <= spare / SYSTEM_SHARE
     }
 
     /// What a command may allocate now, until the node is `excess` bytes above its limit.
