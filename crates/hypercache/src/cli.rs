@@ -85,6 +85,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) 
         Some(("config", matches)) => run_config(matches),
         Some(("demo", matches)) => {
             let nodes = usize::try_from(number(matches, "nodes")).expect("clap checked the range");
+            // Its nodes would inherit the refusal.
+            process::allocator::allow_huge_pages();
             demo::run(nodes, matches.get_flag("once"))
         }
         Some((multi_node_demo::NAME, matches)) => multi_node_demo::run(matches, allocator),

@@ -42,6 +42,8 @@ fn is_daemon() -> bool {
 }
 
 fn spawn() -> io::Result<ExitCode> {
+    // It would inherit the refusal.
+    process::allocator::allow_huge_pages();
     let mut command = Command::new(std::env::current_exe()?);
     command.args(process::command_line::original().iter().skip(1)).env(MARKER, "1");
     let mut daemon = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;

@@ -10,6 +10,8 @@ static ALLOCATOR: Counting<Mimalloc> = Counting::new(Mimalloc);
 
 fn main() -> ExitCode {
     process::allocator::fit_address_space();
+    // Until `disable-thp` is known.
+    process::allocator::refuse_huge_pages();
     let allocator = Allocator {
         name: "mimalloc",
         held_bytes: || ALLOCATOR.held_bytes(),

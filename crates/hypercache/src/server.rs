@@ -68,8 +68,8 @@ pub(crate) fn check(config: &Config) -> Vec<String> {
 }
 
 fn prepare_memory(config: &Config) {
-    if config.disable_thp {
-        process::allocator::refuse_huge_pages();
+    if !config.disable_thp {
+        process::allocator::allow_huge_pages();
     }
     if let Some(warning) =
         process::memory_limit::of_container().and_then(|bytes| config.memory_warning(bytes))

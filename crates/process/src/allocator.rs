@@ -24,6 +24,9 @@ const LARGE_BYTES: usize = 4 * 1024 * 1024;
 /// The pages of a large block of at least this size go back to the system as it is freed.
 static RELEASED_BYTES_MIN: AtomicUsize = AtomicUsize::new(usize::MAX);
 
+#[cfg(target_os = "linux")]
+static HAS_REFUSED_HUGE_PAGES: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
 /// The allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Mimalloc;
@@ -232,12 +235,27 @@ pub fn fit_address_space() {
     }
 }
 
-/// Keeps the kernel from giving this process huge pages, also where it is set to `always`.
+/// Keeps the kernel from giving this process huge pages, also where it is set to `always`. To be called before the
+/// first allocations, each of which could take one for good.
 pub fn refuse_huge_pages() {
-    // SAFETY: it sets a flag of the process, and takes no pointer (prctl(2)).
+    // SAFETY: they read and set a flag of the process, and take no pointer (prctl(2)).
     #[cfg(target_os = "linux")]
-    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, 0usize, 0usize, 0usize) } != 0 {
-        tracing::warn!(error = %std::io::Error::last_os_error(), "huge pages could not be disabled");
+    unsafe {
+        let were_allowed = libc::prctl(libc::PR_GET_THP_DISABLE, 0usize, 0usize, 0usize, 0usize) == 0;
+        let has_changed =
+            were_allowed && libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, 0usize, 0usize, 0usize) == 0;
+        HAS_REFUSED_HUGE_PAGES.store(has_changed, Ordering::Relaxed);
+    }
+}
+
+/// Undoes [`refuse_huge_pages`]. A refusal that the process has inherited stays.
+pub fn allow_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if HAS_REFUSED_HUGE_PAGES.swap(false, Ordering::Relaxed)
+        // SAFETY: it sets a flag of the process, and takes no pointer (prctl(2)).
+        && unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 0usize, 0usize, 0usize, 0usize) } != 0
+    {
+        tracing::warn!(error = %std::io::Error::last_os_error(), "huge pages could not be enabled");
     }
 }
 
