@@ -10,9 +10,10 @@ use store::{DefragCursor, Selection};
 const WRITTEN_BYTES_PER_MS: u64 = 2 << 20;
 const LOOK_PERIOD_MIN: Duration = Duration::from_millis(2);
 pub(crate) const LOOK_PERIOD_MAX: Duration = Duration::from_secs(1);
-/// At the limit, this share of it is worth a pass (far above it, half as much), but at least the minimum.
+/// At the limit, this share of it is worth a pass (far above it, half as much), but at least the minimum:
+/// the data heap gains a span at a time.
 const MARGIN_SHARE: u64 = 32;
-const MARGIN_BYTES_MIN: u64 = 1 << 20;
+const MARGIN_BYTES_MIN: u64 = 4 << 20;
 /// A pass that gains less than this share of the threshold is not repeated for the same holes.
 const FRUITFUL_SHARE: u64 = 16;
 /// Work per step, as [`store::Partition::defragment`] counts it, and the pause after it: about 0.1 ms per ms.

@@ -14,7 +14,8 @@ pub enum Writes {
     Ignored,
     /// It stays plain, until a pass finds it among the coldest.
     Plain,
-    /// It stays plain until later writes push it out of a queue. No older value is left to compress.
+    /// No older value is left to compress. It is compressed at once, unless it is hot or only a part was written: then
+    /// it stays plain until later such writes push it out of a queue.
     Queued,
     /// It is compressed at once, unless it is hot.
     Compressed,

@@ -26,7 +26,7 @@ pub(super) struct CompressedValues {
     dictionaries: Vec<(Option<Arc<Dictionary>>, u64)>,
     pub(super) totals: CompressedTotals,
     pub(super) hot: HotValues,
-    /// The values that were written last, the oldest first, by hash and size; and the sum of the sizes.
+    /// The values of which a part was written last, the oldest first, by hash and size; and the sum of the sizes.
     pub(super) written: VecDeque<(u64, u32)>,
     pub(super) written_bytes: u64,
     is_forced: bool,

@@ -20,7 +20,7 @@ use stdx::hash::hash64;
 /// After so many values in a row that did not compress, only one write in `BACKOFF_WRITES` is tried.
 const FAILURES_MAX: u8 = 16;
 const BACKOFF_WRITES: u8 = 16;
-/// The values in the queue of written ones take this share of their database.
+/// The values in the queue of those that were written in part take this share of their database.
 const QUEUED_SHARE: u64 = 64;
 /// A hot value is compressed again once it has been idle so long; the second, if others wait for its room.
 const HOT_IDLE_SECONDS: u32 = 10;
@@ -97,7 +97,9 @@ impl Database {
         if is_urgent {
             return self.compress(at, key, recoder);
         }
-        if recoder.store.writes() != Writes::Queued {
+        // A value that is built in steps is written again soon. Any other is compressed while it is in the CPU's cache,
+        // and its plain block serves the next write: queued blocks leave holes that small values break up.
+        if !is_part || recoder.store.writes() != Writes::Queued {
             self.cool(hash, recoder);
             return;
         }

@@ -268,6 +268,11 @@ fn values_are_written_plain_and_the_coldest_are_compressed_first() {
     ours.settle(0);
     ours.compressor.of(0).set_writes(Writes::Queued);
     ours.fill(0, 4_000..5_000, 0);
+    assert!(ours.plain_among(0..5_000).is_empty());
+    for key in &(4_000..5_000u64).map(u64::to_le_bytes).collect::<Vec<_>>() {
+        let splice = Effect::Splice { db: 0, key, offset: 0, bytes: b"x" };
+        ours.partition.apply(&splice, ours.partition.hash(key), NOW);
+    }
     let plain = ours.plain_among(0..5_000);
     assert!((10..40).contains(&plain.len()) && plain[0] == 5_000 - plain.len() as u64, "{plain:?}");
 }
