@@ -398,7 +398,16 @@ impl Eviction {
         now: Mono,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
-        let mut evictors = self.evictors.lock();
+        let mut evictors = match self.evictors.try_lock() {
+            Some(evictors) => evictors,
+            // Its holder is making room, or waits for a partition. The next tick evicts what is left.
+            None if pool == Pool::Node
+                && self.room_in(pool, limit + limit / EXCESS_SHARE) == Room::Enough =>
+            {
+                return Attempt::Needless(Room::Enough);
+            }
+            None => self.evictors.lock(),
+        };
         // Under the lock: another worker may just have evicted something large.
         if let room @ (Room::Enough | Room::Soon) = self.room_in(pool, limit) {
             return Attempt::Needless(room);
