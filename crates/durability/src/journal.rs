@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{OnceLock, Weak, mpsc};
 use std::thread::Thread;
 use std::time::Duration;
-use stdx::{Epoch, PartitionId, Seq};
+use stdx::{Clock, Epoch, PartitionId, Seq};
 
 /// Longest time bytes stay in memory, unless every write is awaited: what a process crash may lose.
 const WRITE_PERIOD: Duration = Duration::from_millis(5);
@@ -29,6 +29,9 @@ const UNWRITTEN_BYTES_WHILE_FULL: u64 = 256 * 1024 * 1024;
 
 /// A longer record is written by the thread that has it, which saves a copy.
 const COPIED_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Several workers have at least so many stages for their records.
+const STAGES_MIN: usize = 16;
 
 /// Why the log's writer thread has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -52,8 +55,7 @@ pub(crate) struct LogJournal {
     pub(crate) space: Arc<Space>,
     /// The cluster and its number of partitions.
     cluster: Mutex<(u64, u16)>,
-    /// Records given so far.
-    records: AtomicU64,
+    clock: Clock,
     /// Appending threads wait while more than this is unwritten.
     unwritten_bytes_max: AtomicU64,
     /// The thread that writes, and whether it sleeps until it is woken.
@@ -71,14 +73,19 @@ impl LogJournal {
         flusher: Weak<Mutex<Flusher>>,
         policy: SyncPolicy,
         space: Arc<Space>,
+        shared: &Shared,
     ) -> LogJournal {
+        // Under `always`, each record needs its position, and a sync costs far more than a lock.
+        if shared.workers() > 1 && policy != SyncPolicy::Always {
+            appender.use_stages(STAGES_MIN.max(2 * shared.workers()));
+        }
         LogJournal {
             space,
             appender,
             flusher,
             policy,
             cluster: Mutex::new((0, 0)),
-            records: AtomicU64::new(0),
+            clock: shared.clock().clone(),
             unwritten_bytes_max: AtomicU64::new(UNWRITTEN_BYTES_MAX),
             writer: OnceLock::new(),
             writer_sleeps: AtomicBool::new(false),
@@ -100,7 +107,7 @@ impl LogJournal {
 
     /// Records given since the start.
     pub(crate) fn records(&self) -> u64 {
-        self.records.load(Ordering::Relaxed)
+        self.appender.records().unwrap_or(0)
     }
 
     /// Bytes given to the log since the start.
@@ -210,13 +217,17 @@ impl LogJournal {
         self.writer_sleeps.store(false, Ordering::SeqCst);
     }
 
+    fn wake_writer(&self) {
+        if self.writer_sleeps.load(Ordering::Relaxed) && self.writer_sleeps.swap(false, Ordering::SeqCst) {
+            self.call_writer();
+        }
+    }
+
     /// After an append up to `position`: wakes the writer, and waits for it if it is far behind. No wait when
     /// replies wait for the log: the caller holds a partition lock that the writer needs to release them, and
     /// clients without replies stop writing anyway.
     fn appended(&self, position: Position) {
-        if self.writer_sleeps.load(Ordering::Relaxed) && self.writer_sleeps.swap(false, Ordering::SeqCst) {
-            self.call_writer();
-        }
+        self.wake_writer();
         while !self.confirms()
             && position.0.saturating_sub(self.appender.written().0)
                 > self.unwritten_bytes_max.load(Ordering::Relaxed)
@@ -284,7 +295,6 @@ impl Journal for LogJournal {
     }
 
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64 {
-        self.records.fetch_add(1, Ordering::Relaxed);
         if effects.len() > COPIED_BYTES_MAX
             && !self.space.is_full()
             && let Some(flusher) = self.flusher.upgrade()
@@ -292,7 +302,13 @@ impl Journal for LogJournal {
             let written = flusher.lock().write_record(partition, seq, effects);
             return self.noted(partition, written);
         }
-        self.noted(partition, self.appender.append(partition, seq, effects))
+        match self.appender.stage(partition, seq, effects, || self.clock.mono()).transpose() {
+            Some(outcome) => self.noted(partition, outcome),
+            None => {
+                self.wake_writer();
+                0
+            }
+        }
     }
 
     fn position(&self) -> u64 {

@@ -48,7 +48,8 @@ impl SimulatedLog {
         };
         let log = plan.begin(&loaded.lost, options).map_err(|error| error.to_string())?;
         load::allow_rewind(plan, shared, 1, loaded.cuts);
-        let journal = Arc::new(LogJournal::new(log.appender, std::sync::Weak::new(), policy, Arc::default()));
+        let journal =
+            Arc::new(LogJournal::new(log.appender, std::sync::Weak::new(), policy, Arc::default(), shared));
         shared.set_journal(Arc::clone(&journal) as _);
         Ok((
             SimulatedLog {

@@ -80,6 +80,7 @@ impl Persistence {
             Arc::downgrade(&flusher),
             self.policy,
             Arc::clone(&self.space),
+            &self.shared,
         ));
         let is_late = unfinished.is_some();
         let destination = BesideLog {

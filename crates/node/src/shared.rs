@@ -222,6 +222,11 @@ impl Shared {
         self.users.users()
     }
 
+    /// The number of its workers.
+    pub fn workers(&self) -> usize {
+        self.node.config.workers
+    }
+
     /// The node's clock.
     pub fn clock(&self) -> &Clock {
         &self.node.clock

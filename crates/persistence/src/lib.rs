@@ -39,6 +39,7 @@ mod segment;
 #[cfg(any(test, feature = "test-support"))]
 pub mod sim;
 mod snapshot;
+mod stages;
 mod track;
 
 pub use check::{Entry, FileReport, Report, check, extract};

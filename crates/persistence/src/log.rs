@@ -4,19 +4,23 @@
 //! [`crate::Flusher`] swaps buffers and writes one while the next fills. A position counts the bytes ever
 //! appended; a commit gate compares its record's with [`Appender::written`] or [`Appender::durable`].
 //!
+//! Several workers [stage](crate::stages) their small records, and seldom take that lock.
+//!
 //! The lock also guards a small table with every partition's state in the log, for three purposes: a frame
 //! that recovery would refuse is refused here, while the bug can still be traced; frames that refer to the
 //! previous record get its sequence from the table; and a snapshot can prove that it covers every partition.
 
 use crate::fields::Fields;
 use crate::frame::{Header, Seed};
+use crate::stages::{STAGED_BYTES_MAX, Stages, Taken};
 use crate::track::{Hold, Track};
 use crate::{AppendError, FRAME_HEADER_BYTES, Failure, Kind};
+use crossbeam_utils::CachePadded;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use stdx::prefetch::prefetch_address;
-use stdx::{PartitionId, Seq};
+use stdx::{Mono, PartitionId, Seq};
 
 /// Capacity that an empty buffer keeps.
 const RETAINED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -30,7 +34,8 @@ pub struct Position(pub u64);
 /// What appenders, the flusher and snapshots of one log have in common.
 pub(crate) struct Shared {
     pub(crate) seed: Seed,
-    buffer: Mutex<Buffer>,
+    buffer: CachePadded<Mutex<Buffer>>,
+    stages: OnceLock<Stages>,
     /// Number of the segment that is written to.
     pub(crate) segment: AtomicU64,
     written: AtomicU64,
@@ -44,6 +49,9 @@ pub(crate) struct Buffer {
     bytes: Vec<u8>,
     end: Position,
     places: Vec<Place>,
+    /// Records since the log was opened.
+    records: u64,
+    taken: Taken,
 }
 
 /// A partition in the log.
@@ -59,13 +67,20 @@ struct Place {
 impl Shared {
     /// A newly opened log, with the partition states in `tracks`.
     pub(crate) fn new(seed: Seed, segment: u64, tracks: &BTreeMap<PartitionId, Track>) -> Arc<Shared> {
-        let mut buffer = Buffer { bytes: empty_bytes(), end: Position(0), places: Vec::new() };
+        let mut buffer = Buffer {
+            bytes: empty_bytes(),
+            end: Position(0),
+            places: Vec::new(),
+            records: 0,
+            taken: Taken::default(),
+        };
         for (partition, track) in tracks {
             buffer.place(*partition).track = *track;
         }
         Arc::new(Shared {
             seed,
-            buffer: Mutex::new(buffer),
+            buffer: Mutex::new(buffer).into(),
+            stages: OnceLock::new(),
             segment: AtomicU64::new(segment),
             written: AtomicU64::new(0),
             durable: AtomicU64::new(0),
@@ -73,11 +88,14 @@ impl Shared {
         })
     }
 
-    /// The buffer, unless the log has failed.
+    /// The buffer with all that was staged, unless the log has failed.
     pub(crate) fn lock(&self) -> Result<MutexGuard<'_, Buffer>, Failure> {
         let buffer = self.buffer.lock();
-        let buffer = buffer.map_err(|_| self.fail("a thread panicked while it appended"))?;
+        let mut buffer = buffer.map_err(|_| self.fail("a thread panicked while it appended"))?;
         self.check()?;
+        if let Some(stages) = self.stages.get() {
+            buffer.take_from(stages).map_err(|error| self.fail(format!("a record was refused: {error}")))?;
+        }
         Ok(buffer)
     }
 
@@ -144,6 +162,16 @@ impl Buffer {
         self.end
     }
 
+    fn take_from(&mut self, stages: &Stages) -> Result<(), AppendError> {
+        let mut taken = std::mem::take(&mut self.taken);
+        stages.take(&mut taken);
+        for (header, encoded, payload) in taken.frames() {
+            self.push(header, encoded, payload)?;
+        }
+        self.taken = taken;
+        Ok(())
+    }
+
     fn swap(&mut self, spare: &mut Vec<u8>) -> Position {
         spare.clear();
         spare.shrink_to(RETAINED_BYTES_MAX);
@@ -181,6 +209,7 @@ impl Buffer {
         let next = self.bytes.as_ptr_range().end;
         AHEAD_BYTES.into_iter().for_each(|ahead| prefetch_address(next.wrapping_add(ahead)));
         self.end = end;
+        self.records += u64::from(header.kind == Kind::Effects);
         Ok(end)
     }
 
@@ -215,6 +244,35 @@ impl Appender {
     /// Fails with [`AppendError`]; nothing was appended then.
     pub fn append(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> Result<Position, AppendError> {
         self.push(Kind::Effects, partition, seq, effects)
+    }
+
+    /// Gives [`Appender::stage`] so many stages, unless it has some.
+    pub fn use_stages(&self, count: usize) {
+        self.shared.stages.get_or_init(|| Stages::new(count));
+    }
+
+    /// Like [`Appender::append`] for a record whose position nobody needs: there is one only now and then. `now` reads
+    /// a monotonic clock. A record that is out of order fails the log later.
+    pub fn stage(
+        &self,
+        partition: PartitionId,
+        seq: Seq,
+        effects: &[u8],
+        now: impl FnOnce() -> Mono,
+    ) -> Result<Option<Position>, AppendError> {
+        let Some(stages) = self.shared.stages.get().filter(|_| effects.len() <= STAGED_BYTES_MAX) else {
+            return self.append(partition, seq, effects).map(Some);
+        };
+        self.shared.check()?;
+        let seed = self.shared.seed;
+        let header = Header::new(seed, Kind::Effects, partition, seq, effects).ok_or(AppendError::TooLong)?;
+        let is_full = stages.push(header, &header.encode(seed), effects, now().0);
+        Ok(is_full.then(|| self.appended()).transpose()?)
+    }
+
+    /// The records since the log was opened.
+    pub fn records(&self) -> Result<u64, Failure> {
+        Ok(self.shared.lock()?.records)
     }
 
     /// From here on the partition is held, complete, and empty as of `seq`; its earlier frames are void.

@@ -25,6 +25,38 @@ fn positions_go_from_appended_to_written_to_durable() {
 }
 
 #[test]
+fn staged_records_reach_the_file_as_if_they_were_appended() {
+    let files = |is_staged: bool| {
+        let disk = SimDisk::default();
+        let mut log = open(&disk);
+        if is_staged {
+            log.appender.use_stages(4);
+        }
+        (0..7).for_each(|id| _ = log.appender.emptied(partition(id), seq(1, 0), b"").expect("it may begin"));
+        let mut positions = 0;
+        for (counter, id) in (1..=300).flat_map(|counter| [5, 0, 6, 1, 4].map(|id| (counter, id))) {
+            let effects = vec![id as u8; if counter == 200 { 5_000 } else { counter as usize }];
+            // The clock stands still.
+            let staged = log.appender.stage(partition(id), seq(1, counter), &effects, stdx::Mono::default);
+            positions += u64::from(staged.expect("it follows").is_some());
+        }
+        assert!(if is_staged { (6..20).contains(&positions) } else { positions == 1_500 }, "{positions}");
+        assert_eq!(log.appender.records(), Ok(1_500));
+        flush(&mut log);
+        disk.files()
+    };
+    assert!(files(true) == files(false));
+}
+
+#[test]
+fn a_staged_record_that_is_out_of_order_fails_the_log() {
+    let mut log = open(&SimDisk::default());
+    log.appender.use_stages(4);
+    assert_eq!(log.appender.stage(partition(1), seq(1, 1), b"unheld", stdx::Mono::default), Ok(None));
+    assert!(log.flusher.write().is_err() && log.appender.failure().is_some());
+}
+
+#[test]
 fn one_sync_serves_all_that_was_appended_before() {
     let disk = SimDisk::default();
     let mut log = open(&disk);

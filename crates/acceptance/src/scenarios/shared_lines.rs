@@ -12,6 +12,7 @@ use harness::context::Context;
 use harness::placement::keys_by_primary;
 use harness::report::Report;
 use harness::resp_client::{Reply, RespClient, encode};
+use harness::values;
 use std::path::Path;
 use std::time::Duration;
 use stdx::PartitionId;
@@ -32,7 +33,7 @@ const LIBRARY: &str =
     "#!lua name=l\nredis.register_function('f', function(k) return redis.call('INCR', k[1]) end)";
 
 /// A name, and the commands of one request. `@` and `%` are the hash tags of the client's two partitions,
-/// and `#` is a new number.
+/// `#` is a number that is new for each key that is set, and `$` is a real value.
 type Workload = (&'static str, &'static str);
 
 const STRINGS: &[Workload] = &[
@@ -59,6 +60,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let dir = tempfile::tempdir_in(context.binary.canonicalize()?.with_file_name(".."))?;
     let program = tool::build(dir.path(), &context.binary)?;
     let mut report = alone(context, &program)?;
+    report.append(full(context, &program)?);
     report.append(in_cluster(context, &program)?);
     Ok(report)
 }
@@ -82,12 +84,7 @@ fn alone(context: &Context, program: &Path) -> Result<Report> {
     let cluster = Cluster::start(program, &options())?;
     cluster.wait_settled(1, TIMEOUT)?;
     let mut count = Count::new(context, program, &cluster.nodes[0])?;
-    // Neighbouring partitions, whose locks are the most likely to share a line.
-    let tag = |id| (0..u32::MAX).map(|number| number.to_string()).find(|tag| partition_of(tag) == id);
-    count.tags = [0, WORKERS].map(|first| (first..first + WORKERS).filter_map(tag).collect());
-    // In a further partition, since another worker than its client's may allocate that one's table.
-    count.connect(&cluster.nodes[0], &tag(2 * WORKERS).ok_or("a partition has no tag")?)?;
-    count.sharers_min = 2;
+    count.connect_alone(&cluster.nodes[0])?;
     count.check("alone", &[STRINGS, OTHERS].concat())?;
 
     count.send(0, "FLUSHALL; CONFIG SET maxmemory 1gb maxmemory-policy volatile-lru")?;
@@ -101,6 +98,32 @@ fn alone(context: &Context, program: &Path) -> Result<Report> {
     count.check("evicting", &STRINGS[2..3])?;
     let evicted = count.clients[0].figure("stats", "evicted_keys")? - before;
     count.report.at_least("keys evicted meanwhile", evicted as f64, count.rounds as f64, "");
+    Ok(count.report)
+}
+
+/// A cache that is full of real values, compresses them, and keeps a log.
+fn full(context: &Context, program: &Path) -> Result<Report> {
+    const BATCH_KEYS: usize = 200;
+    let Some(corpora) = values::all(&context.root)? else { return Ok(Report::skipped(values::MISSING)) };
+    let options = options()
+        .flag("--appendonly", "yes")
+        .flag("--maxmemory", "24mb")
+        .flag("--maxmemory-policy", "allkeys-lru");
+    let cluster = Cluster::start(program, &options)?;
+    cluster.wait_settled(1, TIMEOUT)?;
+    let mut count = Count::new(context, program, &cluster.nodes[0])?;
+    count.values = values::mixed(corpora.iter());
+    count.connect_alone(&cluster.nodes[0])?;
+    while count.clients[0].figure("stats", "evicted_keys")? < CACHED_KEYS as u64 {
+        count.send(0, &["SET old:# $ EX 1000"; BATCH_KEYS].join("; "))?;
+    }
+    let compressed = count.clients[0].figure("memory", "compressed_keys")?;
+    count.report.at_least("full: compressed keys", compressed as f64, CACHED_KEYS as f64, "");
+    count.rounds = count.rounds.max(ROUNDS);
+    count.check(
+        "full, with a log",
+        &[("SET of a new key", "SET @# $ EX 1000"), ("SET and GET", "SET @# $; GET @#")],
+    )?;
     Ok(count.report)
 }
 
@@ -142,6 +165,8 @@ struct Count<'a> {
     /// Lines that fewer workers use are left out.
     sharers_min: usize,
     rounds: u64,
+    /// For `$`.
+    values: values::Values,
     sent: u64,
     report: Report,
 }
@@ -158,6 +183,7 @@ impl<'a> Count<'a> {
             tags: Default::default(),
             sharers_min: WORKERS,
             rounds: context.rounds(ROUNDS, 100),
+            values: Vec::new(),
             sent: 0,
             report: Report::default(),
         })
@@ -177,6 +203,16 @@ impl<'a> Count<'a> {
             }
         }
         Err("the count misses a key that all workers write".into())
+    }
+
+    fn connect_alone(&mut self, node: &Node) -> Result<()> {
+        // Neighbouring partitions, whose locks are the most likely to share a line.
+        let tag = |id| (0..u32::MAX).map(|number| number.to_string()).find(|tag| partition_of(tag) == id);
+        self.tags = [0, WORKERS].map(|first| (first..first + WORKERS).filter_map(tag).collect());
+        // In a further partition, since another worker than its client's may allocate that one's table.
+        self.connect(node, &tag(2 * WORKERS).ok_or("a partition has no tag")?)?;
+        self.sharers_min = 2;
+        Ok(())
     }
 
     fn check(&mut self, setting: &str, workloads: &[Workload]) -> Result<()> {
@@ -238,11 +274,16 @@ impl<'a> Count<'a> {
     }
 
     fn send(&mut self, client: usize, request: &str) -> Result<()> {
-        self.sent += 1;
         let [first, second] = self.tags.each_ref().map(|tags| format!("{{{}}}", tags[client]));
-        let request = request.replace('#', &self.sent.to_string()).replace('@', &first).replace('%', &second);
         let (client, mut bytes) = (&mut self.clients[client], Vec::new());
-        request.split("; ").for_each(|command| encode(&command.split(' ').collect::<Vec<_>>(), &mut bytes));
+        for (nth, command) in request.split("; ").enumerate() {
+            self.sent += u64::from(nth == 0 || command.starts_with("SET "));
+            let command =
+                command.replace('#', &self.sent.to_string()).replace('@', &first).replace('%', &second);
+            let value = || &self.values[self.sent as usize % self.values.len()][..];
+            let words = command.split(' ').map(|word| if word == "$" { value() } else { word.as_bytes() });
+            encode(&words.collect::<Vec<_>>(), &mut bytes);
+        }
         client.send(&bytes)?;
         request.split("; ").try_for_each(|_| accept(client.receive()?))
     }

@@ -24,7 +24,8 @@ pub trait Journal: Send + Sync {
     fn copy_ended(&self, partition: PartitionId);
     /// This node no longer holds the partition; its earlier entries are void.
     fn dropped(&self, partition: PartitionId);
-    /// Appends a record. Returns the position after it, for [`Shared::journal_is_durable`].
+    /// Appends a record. If the journal [confirms](Journal::confirms), returns the position after it, for
+    /// [`Shared::journal_is_durable`].
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64;
     /// Appends effects that belong to no record: they remove a store's keys from the journal, or add them.
     fn amend(&self, partition: PartitionId, effects: &[u8]);
