@@ -1,7 +1,7 @@
 //! `instructions [CASE]`: sends fixed requests to nodes without sockets, for callgrind to count.
 //!
-//! Without an argument it lists the cases. With one, it prints how many requests went through
-//! [`counted_round`], the only function that `cargo xtask instructions` counts. A wrong reply, or a request
+//! Without an argument it lists the cases. With one, it prints how many requests, or seconds, went through
+//! [`counted`], the only function that `cargo xtask instructions` counts. A wrong reply, or a request
 //! that takes another path than its case says, is a panic.
 //!
 //! This is no bench of `node`, because those are built with Criterion and with the planted bugs.
@@ -10,6 +10,7 @@
 
 mod cases;
 mod entropy;
+mod full;
 #[path = "../../node/tests/linked/mod.rs"]
 mod linked;
 #[path = "../../node/tests/harness/platform.rs"]
@@ -44,8 +45,14 @@ struct Driver {
 fn main() -> ExitCode {
     let Some(name) = std::env::args().nth(1) else {
         CASES.iter().for_each(|case| println!("{}", case.name));
+        full::CASES.iter().for_each(|(name, _)| println!("{name}"));
         return ExitCode::SUCCESS;
     };
+    entropy::assert_fixed();
+    if let Some((_, run)) = full::CASES.iter().find(|(it, _)| *it == name) {
+        println!("{}", run());
+        return ExitCode::SUCCESS;
+    }
     let Some(case) = CASES.iter().find(|case| case.name == name) else {
         eprintln!("instructions: no case is called {name:?}");
         return ExitCode::FAILURE;
@@ -56,7 +63,6 @@ fn main() -> ExitCode {
 
 /// Returns the number of counted requests.
 fn run(case: &Case) -> usize {
-    entropy::assert_fixed();
     let clock = Clock::manual(Wall(1_700_000_000_000));
     let copies = case.nodes.min(2);
     let mut nodes = Linked::new(clock.clone(), usize::from(case.nodes), copies);
@@ -76,7 +82,7 @@ fn run(case: &Case) -> usize {
             if pass < WARM_PASSES {
                 driver.round(&exchanges);
             } else {
-                counted_round(&mut driver, &exchanges);
+                counted(&mut || driver.round(&exchanges));
             }
             driver.check_replies(&exchanges);
         }
@@ -93,10 +99,10 @@ fn run(case: &Case) -> usize {
 }
 
 #[inline(never)]
-fn counted_round(driver: &mut Driver, exchanges: &[Exchange]) {
-    driver.round(exchanges);
+fn counted(work: &mut dyn FnMut()) {
+    work();
     // A tail call would leave this function before the work is done.
-    std::hint::black_box(driver);
+    std::hint::black_box(work);
 }
 
 impl Driver {

@@ -91,7 +91,7 @@ fn count_case(root: &Path, program: &str, name: &str) -> Result<f64> {
     let mut valgrind = at_lowest_priority(root, "valgrind");
     valgrind.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH"));
     valgrind.env("GLIBC_TUNABLES", PLAIN_GLIBC);
-    valgrind.args(["--quiet", "--tool=callgrind", "--toggle-collect=instructions*counted_round*"]);
+    valgrind.args(["--quiet", "--tool=callgrind", "--toggle-collect=instructions*counted*"]);
     let requests = run_command(valgrind.args([&format!("--callgrind-out-file={path}"), program, name]))?;
     let profile = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
     let total = profile.lines().find_map(|line| line.strip_prefix("totals:")).and_then(positive);

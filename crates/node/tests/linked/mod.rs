@@ -4,7 +4,7 @@
 use super::platform;
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState, PartitionChange, PartitionOp};
 use cluster::planner::{PlanLimits, is_settled, plan};
-use node::{Flush, LinkPeer, NodeConfig, Shared, SlabId, Worker};
+use node::{Flush, Limits, LinkPeer, NodeConfig, Shared, SlabId, Worker};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId};
@@ -27,10 +27,18 @@ pub(crate) struct Linked {
 impl Linked {
     /// A cluster of `nodes` nodes with replication factor `copies`.
     pub(crate) fn new(clock: Clock, nodes: usize, copies: u8) -> Linked {
+        Linked::with_limits(clock, nodes, copies, Limits::default())
+    }
+
+    pub(crate) fn with_limits(clock: Clock, nodes: usize, copies: u8, limits: Limits) -> Linked {
         let map = Arc::new(settled_map(nodes, copies));
         let shared = |index: usize| {
-            let shared =
-                Shared::new(config(index), clock.clone(), Arc::new(platform::TestPlatform::default()), 7);
+            let shared = Shared::new(
+                config(index),
+                clock.clone(),
+                Arc::new(platform::TestPlatform { limits, ..Default::default() }),
+                7,
+            );
             shared.lease().extend(Mono(u64::MAX));
             shared.apply_map(Arc::clone(&map));
             shared
