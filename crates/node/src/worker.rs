@@ -45,6 +45,7 @@ use self::clients::Clients;
 use self::commit::record_sender::attach_partition;
 use self::commit::{attach_peers, replicate};
 use self::completions::sweep_completions;
+use self::connection::spare_buffers::SpareBuffers;
 use self::cron::Cron;
 use self::deferred::DeferredCommands;
 use self::driver::calls::{resume_calls, run_call};
@@ -137,6 +138,7 @@ pub struct Worker {
     pub(crate) queues: Queues,
     pub(crate) clients: Clients,
     buffers: BatchBuffers,
+    spare_buffers: SpareBuffers,
     peers: PeerLinks,
     pub(crate) deferred: DeferredCommands,
     pub(crate) fan_outs: FanOuts,
@@ -167,6 +169,7 @@ impl Worker {
             queues: Queues::default(),
             clients: Clients::default(),
             buffers: BatchBuffers::default(),
+            spare_buffers: SpareBuffers::default(),
             peers: PeerLinks::new(id),
             deferred: DeferredCommands::default(),
             fan_outs: FanOuts::default(),
@@ -361,6 +364,7 @@ impl Worker {
                 self.sender().back_up_scripts();
             }
             maintain_watches(self);
+            self.spare_buffers.free_unused();
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_if_cut_off(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);

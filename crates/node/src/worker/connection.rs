@@ -7,6 +7,7 @@
 pub(crate) mod answers;
 pub(crate) mod flow;
 pub(crate) mod order;
+pub(crate) mod spare_buffers;
 
 use self::flow::Flow;
 use self::order::{Grouping, Pending};

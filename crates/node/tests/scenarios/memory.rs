@@ -300,9 +300,12 @@ fn short_commands_of_a_multi_allocate_only_so_much() {
 #[test]
 fn a_script_writes_all_that_fits_if_the_system_has_room_for_its_copies() {
     const LIMIT: u64 = 16 << 20;
-    for (system_memory, keys, expected) in [(1 << 30, 500, "(1)"), (1 << 30, 1_000, "-OOM"), (2 * LIMIT, 500, "-OOM")] {
+    for (system_memory, keys, expected) in
+        [(1 << 30, 500, "(1)"), (1 << 30, 1_000, "-OOM"), (2 * LIMIT, 500, "-OOM")]
+    {
         let limited = Some((0, LIMIT, Policy::NoEviction));
-        let setup = Setup { nodes: 2, copies: 2, limited, others_limit: LIMIT, system_memory, ..Setup::default() };
+        let setup =
+            Setup { nodes: 2, copies: 2, limited, others_limit: LIMIT, system_memory, ..Setup::default() };
         let mut cluster = Cluster::settled(setup);
         let client = cluster.connect(0);
         let script = format!(

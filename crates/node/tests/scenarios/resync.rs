@@ -20,6 +20,7 @@ const KEEPS: Setup = Setup {
     keeps: true,
     limited: None,
     others_limit: 0,
+    system_memory: 0,
     idempotence: effect::IdempotenceLimits::INITIAL,
     stale_reads: false,
     replica_reads: true,

@@ -37,6 +37,9 @@ pub(crate) struct Flow {
     pub(crate) stalled_since: Option<Mono>,
     /// Its input is read although nothing runs: the client may send a whole pipeline before it reads.
     pub(crate) reads_on: bool,
+    /// Bytes sent since the output was last empty, and whether that has been large.
+    pub(crate) sent_bytes: usize,
+    pub(crate) wants_large_output: bool,
 }
 
 impl Default for Flow {
@@ -53,6 +56,8 @@ impl Default for Flow {
             has_progressed: false,
             stalled_since: None,
             reads_on: false,
+            sent_bytes: 0,
+            wants_large_output: false,
         }
     }
 }

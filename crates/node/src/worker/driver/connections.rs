@@ -109,6 +109,7 @@ impl Worker {
             traffic.input_bytes += received;
             traffic.output_bytes += sent;
             traffic.reads += u64::from(received > 0);
+            connection.flow.sent_bytes += sent as usize;
         }
         if received > 0 {
             self.env.stat(Counter::InputBytes, received);
@@ -123,6 +124,7 @@ impl Worker {
     /// Call when all output has been sent: frees large buffers and resumes commands that waited for that.
     pub fn trim(&mut self, conn_id: SlabId) {
         if let Some(connection) = self.clients.get_mut(conn_id) {
+            self.spare_buffers.take_from(&self.env, connection);
             connection.trim();
         }
         self.clients.has_read(&mut self.queues, conn_id);

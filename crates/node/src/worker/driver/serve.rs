@@ -15,6 +15,7 @@ use crate::worker::admit::admit_on_connection;
 use crate::worker::admit::translate;
 use crate::worker::clients::back_pressure::{expect_input, keeps_reply};
 use crate::worker::clients::limits::yields;
+use crate::worker::connection::BUFFER_KEEP_BYTES;
 use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
 use crate::worker::connection::order::Grouping;
 use crate::worker::connection::order::Sent;
@@ -60,6 +61,9 @@ impl Worker {
         };
         if connection.flow.has_overflow() {
             connection.refill_input();
+        }
+        if connection.flow.wants_large_output {
+            self.spare_buffers.lend_output(&mut connection);
         }
         let mut input = std::mem::take(&mut connection.input);
         let mut batch = self.buffers.take_batch();
@@ -116,6 +120,9 @@ impl Worker {
         self.buffers.put_back(batch);
         input.drain(..at);
         connection.timeline.consume(at, input.len(), self.env.turn_began);
+        if missing > BUFFER_KEEP_BYTES {
+            self.spare_buffers.lend_input(&mut input, missing);
+        }
         connection.input = input;
         settle_input(self, conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.env.limits, self.env.node.stats.of(self.env.index));
