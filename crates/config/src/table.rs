@@ -520,8 +520,8 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Memory, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "5",
         "Accepted for compatibility with Redis, and has no effect.").live().redis(),
     Directive::new(Memory, "compression", Kind::Enum(&["auto", "always", "no"]), "auto",
-        "When strings, small hashes and JSON documents are compressed, with dictionaries that the node trains. `auto` begins when \
-         the node or a store is 60% full. The rule `COMPRESSION` of a store overrides it.").live(),
+        "When strings, small hashes and JSON documents are compressed, with dictionaries that the node trains. `auto` compresses \
+         the coldest values once the node or a store is 95% full. The rule `COMPRESSION` of a store overrides it.").live(),
     Directive::new(Memory, "compression-min-size", Kind::Bytes { min: 0, max: 128 << 10 }, "48",
         "Shorter values stay plain. 0 is for tests: it compresses values even if that makes them larger.").unit("bytes").live(),
     Directive::new(Memory, "activedefrag", Kind::Bool, "yes",

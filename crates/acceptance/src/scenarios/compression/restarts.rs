@@ -107,7 +107,7 @@ pub(super) fn check_limits(context: &Context, corpora: &[Corpus], report: &mut R
     Ok(())
 }
 
-/// Commands that Redis allows when it is full, and that decompress a value, take no node past its limit.
+/// Commands that Redis allows when it is full, and that decompress a value, succeed and take no node past its limit.
 pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report) -> Result<()> {
     const LIMIT_BYTES: u64 = 16 << 20;
     const KEYS: usize = 4_000;
@@ -119,12 +119,7 @@ pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report)
     for command in ["HEXPIRE key 999 FIELDS 1 f", "HGETEX key EX 999 FIELDS 1 f", "MOVE key 1"] {
         call(&mut client, "FLUSHALL SYNC")?;
         (0..KEYS).try_for_each(|key| call(&mut client, &format!("HSET {key} f {value}")))?;
-        for key in 0..KEYS {
-            match call(&mut client, &command.replace("key", &key.to_string())) {
-                Err(error) if !error.to_string().contains("OOM") => return Err(error),
-                _ => {}
-            }
-        }
+        (0..KEYS).try_for_each(|key| call(&mut client, &command.replace("key", &key.to_string())))?;
         // The samples of a training come on top of the limit while it runs.
         settle(&mut client)?;
         let percent = 100.0 * client.figure("memory", "used_memory")? as f64 / LIMIT_BYTES as f64;
