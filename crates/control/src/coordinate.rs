@@ -13,7 +13,7 @@ use crate::relay;
 /// Polling interval while partitions move.
 const BUSY_PERIOD: Duration = Duration::from_millis(5);
 /// Polling interval while every partition is in place.
-const QUIET_PERIOD: Duration = Duration::from_millis(20);
+const QUIET_PERIOD: Duration = Duration::from_millis(50);
 /// Polling interval at rest and in a single-node cluster, unless the map changes.
 const IDLE_PERIOD: Duration = Duration::from_millis(250);
 /// Timeout for one batch. After it, the map shows the outcome.

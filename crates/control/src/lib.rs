@@ -60,7 +60,7 @@ mod upgrade;
 use bytes::Bytes;
 use cluster::gossip::{Config as GossipConfig, Identity, Stats as GossipStats, Timing};
 use cluster::raft::{RaftConfig, RaftHandle, RaftStatus, StartError};
-use cluster::{FeatureLevel, MapCommand, Member, MemberState, planner};
+use cluster::{FeatureLevel, MapCommand, Member, MemberState};
 use commands::acl::Users;
 use commands::host::NodeHealth;
 use http_body_util::Full;
@@ -71,7 +71,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::random::entropy_u64;
 use stdx::{Clock, Epoch, NodeId, PartitionId};
@@ -97,9 +96,6 @@ pub use settings::DifferingSettings;
 pub use stats::{NodeStats, Percentiles, RequestStats};
 pub use status::{MemberStatus, RingEntry, SetAside, Status};
 
-/// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
 /// Commands waiting for the gossip task.
 const GOSSIP_COMMANDS_MAX: usize = 4;
 /// Data links being opened at once.
@@ -407,30 +403,7 @@ impl Control {
     /// Before exit: hands each replicated partition over to another primary while this node keeps serving, so
     /// that no client waits or is left in doubt. Gives up after a timeout.
     pub async fn hand_over_all(&self) {
-        let core = &self.core;
-        stop::announce_stop(core);
-        if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
-            return;
-        }
-        // Two nodes that stop together would pass their partitions back and forth.
-        if core.are_all_stopping.load(Ordering::Relaxed) {
-            return;
-        }
-        core.plane.hand_over_all();
-        // Ends the pause of the task that proposes them.
-        core.in_force.send_modify(|_| {});
-        let is_done = || {
-            let map = core.raft.map();
-            *core.in_force.borrow() >= map.version
-                && planner::hand_overs_at_stop(&map, core.me.node).is_empty()
-        };
-        let deadline = core.clock.mono() + HAND_OVER_TIMEOUT + core.round_trip() * 8;
-        while !is_done() {
-            if core.clock.mono() >= deadline {
-                return tracing::warn!("stopping before the handover has completed");
-            }
-            tokio::time::sleep(HAND_OVER_PERIOD).await;
-        }
+        stop::hand_over_all(&self.core).await;
     }
 
     /// Stops serving, notifies the others, and ends everything. The node stays a member.

@@ -2,7 +2,7 @@
 //!
 //! The leader's side of both is in `leader::stopping`.
 
-use cluster::planner::drained;
+use cluster::planner::{drained, hand_overs_at_stop};
 use cluster::{Assignment, FeatureLevel, MapCommand};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +23,9 @@ const GOODBYE_MAX: Duration = Duration::from_millis(700);
 const LET_GO_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between a stopping node's notices to the leader, and the longest wait for an answer.
 const NOTICE_PERIOD: Duration = Duration::from_millis(100);
+/// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
 /// How long a stopping leader waits for its last commit to propagate: two heartbeats at the default rate.
 const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
@@ -175,5 +178,31 @@ pub(super) async fn say_goodbye(core: &Arc<Core>) {
         Err(obstacle) => {
             tracing::info!(%obstacle, "shutdown notice failed; peers will detect the failure");
         }
+    }
+}
+
+/// See [`crate::Control::hand_over_all`].
+pub(super) async fn hand_over_all(core: &Arc<Core>) {
+    announce_stop(core);
+    if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
+        return;
+    }
+    // Two nodes that stop together would pass their partitions back and forth.
+    if core.are_all_stopping.load(Ordering::Relaxed) {
+        return;
+    }
+    core.plane.hand_over_all();
+    // Ends the pause of the task that proposes them.
+    core.in_force.send_modify(|_| {});
+    let is_done = || {
+        let map = core.raft.map();
+        *core.in_force.borrow() >= map.version && hand_overs_at_stop(&map, core.me.node).is_empty()
+    };
+    let deadline = core.clock.mono() + HAND_OVER_TIMEOUT + core.round_trip() * 8;
+    while !is_done() {
+        if core.clock.mono() >= deadline {
+            return tracing::warn!("stopping before the handover has completed");
+        }
+        sleep(HAND_OVER_PERIOD).await;
     }
 }

@@ -83,7 +83,6 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, key);
         }
         Effect::Flush { db } => out.extend_from_slice(&[FLUSH, db]),
-        Effect::Swap { db, other } => out.extend_from_slice(&[SWAP, db, other]),
         Effect::PutElements { db, key, kind, elements } => {
             out.extend_from_slice(&[PUT_ELEMENTS, db, kind as u8]);
             write_bytes(out, key);
@@ -124,10 +123,11 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
     }
 }
 
-/// Attributes, invalidations, metadata and values in parts, or else an effect on a filter.
+/// Swaps, attributes, invalidations, metadata and values in parts, or else an effect on a filter.
 #[inline(never)]
 fn encode_rare(out: &mut Vec<u8>, effect: &Effect<'_>) {
     match *effect {
+        Effect::Swap { db, other } => out.extend_from_slice(&[SWAP, db, other]),
         Effect::SetAttributes { db, key, ref attributes } => {
             let tag = if attributes.has_default_ttl { SET_ATTRIBUTES_DEFAULT_TTL } else { SET_ATTRIBUTES };
             out.extend_from_slice(&[tag, db]);

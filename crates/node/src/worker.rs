@@ -42,16 +42,14 @@ mod stores;
 
 use self::blocked::BlockedCommands;
 use self::clients::Clients;
-use self::commit::record_sender::attach_partition;
 use self::commit::{attach_peers, replicate};
 use self::completions::sweep_completions;
 use self::connection::spare_buffers::SpareBuffers;
 use self::cron::Cron;
 use self::deferred::DeferredCommands;
-use self::driver::calls::{resume_calls, run_call};
 use self::driver::connections::close_departed;
 use self::driver::messages_at_risk::review_messages_at_risk;
-use self::driver::pipes::{flush_pipes, serve_pipe};
+use self::driver::pipes::flush_pipes;
 use self::driver::settle;
 use self::env::Env;
 use self::execute::LocalRunner;
@@ -62,9 +60,8 @@ use self::peer::PeerLinks;
 use self::peer::messages_at_risk::report_lost_events;
 use self::queues::Queues;
 use self::reply::fan_out::{advance_fan_outs, start_queued_fan_outs};
-use self::route::blocking::unblock::{time_out_blocked, unblock};
+use self::route::blocking::unblock::time_out_blocked;
 use self::route::doubts::ask_about_doubts;
-use self::route::metadata::take_agreement;
 use self::route::pause::{PauseRounds, ask_for_pause};
 use self::route::peer_queries::answer_durable;
 use self::route::reroute::time_out_forwards;
@@ -83,10 +80,9 @@ use crate::followers::worker::feed::{Feeds, advance_feeds};
 use crate::memory::usage::LONG_TRANSACTION;
 use crate::memory::worker::LimitEnforcer;
 use crate::memory::worker::accesses::AccessPass;
+use crate::shared::Shared;
 use crate::shared::notifications::follow_subscribers;
-use crate::shared::{Mail, Shared};
 use crate::transaction::worker::{TransactionRunner, Transactions};
-use crate::users::worker::refresh_users;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -327,35 +323,7 @@ impl Worker {
         }
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
-            self.env.note_outage();
-            self.env.refresh_limits();
-            self.peers.send_settings(&self.env, &mut self.queues);
-            self.peers.send_to_primaries(&mut self.queues, true);
-            self.env.memory.eviction.digest();
-            self.maintain_memory(is_surveying);
-            if self.env.index == 0 {
-                self.env.shared.telemetry.time_out_hot_key_tracking(self.env.now);
-                follow_subscribers(&self.env.shared);
-            }
-            time_out_forwards(self);
-            if self.env.routing.partitions() == 0 || self.env.is_configuring {
-                // Transactions wait for the first map, but not for ever.
-                self.clients.resume_stalled(&mut self.queues);
-            }
-            self.notifier().invalidate_without_lease();
-            self.notifier().limit_tracked_keys();
-            self.transaction_runner().maintain_transactions();
-            self.peers.report_waiting_requests(&self.env, &mut self.queues, &mut self.deferred);
-            review_messages_at_risk(self);
-            self.sender().send_missed_channels();
-            self.sender().time_out_renames();
-            self.sender().send_subscriptions();
-            if is_surveying || self.timers.has_blocked {
-                self.timers.has_blocked = self.local().sweep_blocked();
-            }
-            self.cron.begin_expiry(&self.env, is_surveying);
-            self.clients.refresh_records(&self.env);
-            self.env.shared.clients.end_pause(self.env.now);
+            self.maintain(is_surveying);
         }
         if self.env.now >= self.timers.idle_at {
             self.timers.idle_at = self.env.now + IDLE_PERIOD;
@@ -418,6 +386,38 @@ impl Worker {
     }
 
     /// Twenty times a second.
+    fn maintain(&mut self, is_surveying: bool) {
+        self.env.note_outage();
+        self.env.refresh_limits();
+        self.peers.send_settings(&self.env, &mut self.queues);
+        self.peers.send_to_primaries(&mut self.queues, true);
+        self.env.memory.eviction.digest();
+        self.maintain_memory(is_surveying);
+        if self.env.index == 0 {
+            self.env.shared.telemetry.time_out_hot_key_tracking(self.env.now);
+            follow_subscribers(&self.env.shared);
+        }
+        time_out_forwards(self);
+        if self.env.routing.partitions() == 0 || self.env.is_configuring {
+            // Transactions wait for the first map, but not for ever.
+            self.clients.resume_stalled(&mut self.queues);
+        }
+        self.notifier().invalidate_without_lease();
+        self.notifier().limit_tracked_keys();
+        self.transaction_runner().maintain_transactions();
+        self.peers.report_waiting_requests(&self.env, &mut self.queues, &mut self.deferred);
+        review_messages_at_risk(self);
+        self.sender().send_missed_channels();
+        self.sender().time_out_renames();
+        self.sender().send_subscriptions();
+        if is_surveying || self.timers.has_blocked {
+            self.timers.has_blocked = self.local().sweep_blocked();
+        }
+        self.cron.begin_expiry(&self.env, is_surveying);
+        self.clients.refresh_records(&self.env);
+        self.env.shared.clients.end_pause(self.env.now);
+    }
+
     fn maintain_memory(&mut self, is_surveying: bool) {
         self.maintain_completions();
         self.survey_buffers();
@@ -455,71 +455,6 @@ impl Worker {
         if let Some(open) = news.or_else(|| is_new_second.then(|| env.shared.senders.open())) {
             sweep_completions(env, env.index, &open, is_new_second.into());
         }
-    }
-
-    /// Handles messages from other threads.
-    pub fn receive_mail(&mut self) {
-        self.begin_turn();
-        let all = self.env.node.take_mail(self.env.index);
-        self.env.stat(Counter::WakeUps, u64::from(!all.is_empty()));
-        for mail in all {
-            self.env.note_work();
-            match mail {
-                Mail::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
-                Mail::Unlocked(partition) => self.queues.unlocked.push(partition),
-                Mail::Replicate(partition) => self.queues.to_replicate.push(partition),
-                Mail::Attach(partition) => {
-                    attach_partition(
-                        &mut self.peers,
-                        &self.env,
-                        &mut self.queues,
-                        &mut self.notify,
-                        partition,
-                    );
-                }
-                Mail::Changed => {
-                    self.refresh_routing();
-                    ask_for_pause(self);
-                    advance_stores(self);
-                    refresh_users(&mut self.clients, &self.env, &mut self.queues, &self.blocking);
-                    // One pass for many changes: back-pressure must see the replies of each pass.
-                    self.queues.should_retry = true;
-                    self.transaction_runner().retry_transactions();
-                    self.clients.resume_stalled(&mut self.queues);
-                    resume_calls(self);
-                }
-                Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
-                Mail::Events(notice) => self.local().take_notice(&notice),
-                Mail::Publish(outgoing) => {
-                    self.queues.outgoing.extend(outgoing);
-                    self.clients.show_messages(&self.env, &mut self.queues);
-                }
-                Mail::Changes(link, changes) => self.notifier().take_changes(link, &changes),
-                Mail::Invalidation(key, invalidated) => {
-                    self.clients.send_invalidation(&self.env, &mut self.queues, key, &invalidated, true);
-                }
-                Mail::Resume(key) => self.queues.ready.push(key),
-                Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
-                Mail::RetryDeferred => self.queues.should_retry = true,
-                Mail::PurgeMemory => self.env.node.platform.purge_memory(),
-                Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
-                Mail::Unblock(key, how) => unblock(self, key, how),
-                Mail::WantEvents => self.sender().tell_wanted_events(),
-                Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.enforcer.forget_down(&self.env),
-                Mail::Call(call) => run_call(self, call),
-                Mail::Pipe(channel) => serve_pipe(self, &channel),
-                Mail::Agreed(answered) => take_agreement(self, *answered),
-                Mail::Correlation(primary, correlation) => {
-                    self.sender().send_correlation(primary, *correlation);
-                }
-                Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
-                Mail::Answer { link, partition, answer } => {
-                    self.peers.answer_primary(&mut self.queues, link, partition, &answer);
-                }
-            }
-        }
-        self.end_turn();
     }
 
     fn refresh_routing(&mut self) {

@@ -3,6 +3,7 @@
 pub(crate) mod calls;
 pub(crate) mod connections;
 mod links;
+mod mail;
 pub(crate) mod messages_at_risk;
 pub(crate) mod pipes;
 mod serve;

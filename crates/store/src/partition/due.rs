@@ -6,6 +6,35 @@ use effect::INVALIDATED;
 use stdx::Wall;
 
 impl Partition {
+    /// Visits up to `budget` expired keys (database, key, hash) and returns the count; within a database
+    /// roughly the earliest first. They stay until the caller applies their [`Effect::Remove`]. The cost
+    /// depends on what is due, not on what is stored.
+    pub fn expired(&mut self, now: Wall, budget: usize, visit: &mut dyn FnMut(u8, &[u8], u64)) -> usize {
+        if !self.may_have_any_due(now) {
+            return 0;
+        }
+        let used = self.used_databases();
+        let first =
+            used.clone().find(|db| *db >= self.expiry_turn).or_else(|| used.clone().next()).unwrap_or(0);
+        self.expiry_turn = first.wrapping_add(1);
+        let mut visited = 0;
+        for db in used.clone().filter(|db| *db >= first).chain(used.filter(|db| *db < first)) {
+            if self.may_have_due(db, now)
+                && let Some(database) = self.databases.get_mut(db)
+            {
+                visited += database.due(now, budget - visited, &mut |key, hash| visit(db, key, hash));
+            }
+        }
+        self.databases.renew_due();
+        visited
+    }
+
+    /// A lower bound on all expiry times; it may be that of a key removed or changed since the last
+    /// [`Partition::expired`]. `None` if no key has a TTL.
+    pub fn next_deadline(&self) -> Option<Wall> {
+        self.databases.iter().filter_map(|database| database.deadlines().bound()).min()
+    }
+
     /// A lower bound on the expiry times of a database's keys and hash fields; `None` if none has one.
     #[inline]
     pub fn next_due(&self, db: u8) -> Option<Wall> {

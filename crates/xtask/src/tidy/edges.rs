@@ -103,7 +103,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("harness", &["stdx"]),
     ("acceptance", &["stdx", "harness", "history", "workload", "protocol"]),
     ("bench", &["stdx", "harness"]),
-    ("instructions", &["stdx", "protocol", "commands", "cluster", "node", "process"]),
+    ("instructions", &["stdx", "protocol", "store", "commands", "cluster", "node", "process"]),
     ("xtask", &[]),
 ];
 

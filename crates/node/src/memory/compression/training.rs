@@ -17,6 +17,8 @@ const SLOW_PERIOD: Duration = Duration::from_secs(2);
 const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
+/// In a cache, which is never done with its writes, it doubles that rest too.
+const CACHE_REST_MAX: Duration = Duration::from_secs(4);
 /// What is copied under one lock, and most such steps of one draw.
 const COPIED_COST: usize = 128 * 1024;
 const COPIES_MAX: usize = 512;
@@ -131,8 +133,13 @@ impl Compression {
         surveys.has_ended_once = true;
         surveys.is_queued &= is_only_first;
         surveys.has_more = survey.has_trained;
-        surveys.rests_until =
-            if survey.has_changed { now } else { now + (now.since(began) * REST_FACTOR).min(REST_MAX) };
+        let rest = now.since(began) * REST_FACTOR;
+        let rest = if work.evicts {
+            (rest * (1 << surveys.in_vain)).min(CACHE_REST_MAX)
+        } else {
+            rest.min(REST_MAX)
+        };
+        surveys.rests_until = if survey.has_changed { now } else { now + rest };
         self.review(&mut schedule, now, LOCK_WAIT);
         self.publish_urgency(&schedule);
     }

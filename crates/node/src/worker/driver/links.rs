@@ -10,7 +10,7 @@ use crate::worker::commit::attach_peers;
 use crate::worker::commit::record_sender::sender_of;
 use crate::worker::connection::BUFFER_KEEP_BYTES;
 use crate::worker::driver::settle;
-use crate::worker::env::{CHOKE_BYTES, TURN_TIME};
+use crate::worker::env::{CHOKE_BYTES, Env, TURN_TIME};
 use crate::worker::fast_path::peer_batch::{FRAMES_MAX, FrameRun};
 use crate::worker::notify::tracking::listener;
 use crate::worker::parse::prefetch::{prefetch_keys, prefetch_records};
@@ -114,11 +114,7 @@ impl Worker {
     pub fn process_link(&mut self, link_id: SlabId) {
         let Some(link) = self.peers.link_mut(link_id) else { return };
         let peer = link.peer;
-        if self.env.node.shortcuts.concern_site()
-            && self.env.routing.map.member(peer.node).is_some_and(|it| !it.is_alive())
-            && !stdx::planted("take-writes-from-a-failed-node")
-        {
-            // A node that has hung may not know that the cluster takes no writes any more.
+        if is_shut_out(&self.env, peer) {
             link.input.clear();
             return self.peers.drop_links_to(&mut self.queues, peer.node);
         }
@@ -236,6 +232,14 @@ impl Worker {
     pub fn has_waiting_batch(&self) -> bool {
         self.peers.batching.due_at.is_some()
     }
+}
+
+/// A node that has hung may not know that the cluster takes no writes any more.
+#[inline]
+fn is_shut_out(env: &Env, peer: LinkPeer) -> bool {
+    env.node.shortcuts.concern_site()
+        && env.routing.map.member(peer.node).is_some_and(|it| !it.is_alive())
+        && !stdx::planted("take-writes-from-a-failed-node")
 }
 
 fn handle_frame<'a>(

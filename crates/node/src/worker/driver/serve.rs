@@ -59,12 +59,7 @@ impl Worker {
         let Some(mut connection) = self.clients.take(conn_id) else {
             return;
         };
-        if connection.flow.has_overflow() {
-            connection.refill_input();
-        }
-        if connection.flow.wants_large_output {
-            self.spare_buffers.lend_output(&mut connection);
-        }
+        self.prepare_buffers(&mut connection);
         let mut input = std::mem::take(&mut connection.input);
         let mut batch = self.buffers.take_batch();
         (connection.stalled, self.queues.has_woken) = (false, false);
@@ -128,6 +123,16 @@ impl Worker {
         limit_output(&mut connection, &self.env.limits, self.env.node.stats.of(self.env.index));
         self.clients.put_back(conn_id, connection);
         self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
+    }
+
+    #[inline(always)]
+    fn prepare_buffers(&mut self, connection: &mut Connection) {
+        if connection.flow.has_overflow() {
+            connection.refill_input();
+        }
+        if connection.flow.wants_large_output {
+            self.spare_buffers.lend_output(connection);
+        }
     }
 
     /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
