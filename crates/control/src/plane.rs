@@ -40,7 +40,7 @@ pub trait Plane: Send + Sync + 'static {
     fn may_serve(&self, now: Mono) -> bool;
     /// Whether a worker has been in one turn for so long that this node should be failed over.
     fn is_stuck(&self, now: Mono) -> bool;
-    /// Whether nothing has happened lately.
+    /// Whether nothing has happened since a little before this time.
     fn is_at_rest(&self, _now: Mono) -> bool {
         false
     }

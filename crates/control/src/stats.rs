@@ -120,7 +120,13 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         ticks.tick().await;
         let now = core.clock.mono();
-        let (sample, requests_now, counts) = read().await;
+        // A sample looks at every database of every partition.
+        let is_unchanged = core.plane.is_at_rest(at) && !core.board.is_watched(now);
+        let (sample, requests_now, counts) = if is_unchanged {
+            (before.clone(), requests_before.clone(), counts_before)
+        } else {
+            read().await
+        };
         let elapsed = now.since(at);
         if elapsed >= PERIOD / 2 {
             let both = requests_before.as_ref().zip(requests_now.as_ref());

@@ -237,11 +237,13 @@ impl ControlPlane {
         persistence: &Persistence,
     ) -> Result<ControlPlane, AnyError> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
+        let heartbeat = start.config.raft_heartbeat;
         let handle = runtime.block_on(Control::start(start, Arc::clone(&node.shared)))?;
         node.platform.set_facts(Box::new(handle.clone()));
         let fenced = handle.clone();
         persistence.on_failure(Box::new(move |reason| fenced.fence(reason)));
         let (ended, may_end) = watch::channel(false);
+        runtime.spawn(join_timers_at_rest(Arc::clone(&node.shared), heartbeat));
         let thread = drive_control(runtime, handle.clone(), may_end)?;
         Ok(ControlPlane { handle, ended, thread })
     }
@@ -385,6 +387,21 @@ fn waits_for_commit(config: &Config) -> bool {
 fn hash_key(cluster_secret: &str) -> u64 {
     let digest = Sha256::new().chain_update(b"hypercache key hash").chain_update(cluster_secret).finalize();
     u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
+}
+
+/// The control plane has a dozen timers, and at rest a wake-up costs more than their work.
+async fn join_timers_at_rest(shared: Arc<Shared>, heartbeat: Duration) {
+    const PERIOD: Duration = Duration::from_millis(200);
+    /// In a cluster, Raft's heartbeats may be late by this share of their interval.
+    const HEARTBEAT_SHARE: u32 = 5;
+    const SLACK_ALONE: Duration = Duration::from_millis(100);
+    loop {
+        let slack =
+            if shared.map().is_sole_member(shared.me()) { SLACK_ALONE } else { heartbeat / HEARTBEAT_SHARE };
+        let is_at_rest = shared.is_at_rest(shared.clock().mono());
+        process::timer_slack::set(if is_at_rest { slack } else { Duration::ZERO });
+        tokio::time::sleep(PERIOD).await;
+    }
 }
 
 /// Runs the control plane's tasks on a thread of their own until the server stops.

@@ -379,7 +379,7 @@ impl Shared {
         self.node.longest_turn(now)
     }
 
-    /// Whether no request, record or background work has come lately.
+    /// Whether no request, record or background work has come since a little before `now`.
     pub fn is_at_rest(&self, now: Mono) -> bool {
         self.node.is_at_rest(now)
     }

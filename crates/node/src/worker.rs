@@ -102,8 +102,9 @@ const MEMBERS_PER_CUT: usize = 8;
 const RETRY_PERIOD: Duration = Duration::from_millis(5);
 /// How often to check for idle clients.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
-/// How often to check for timeouts.
+/// How often to check for timeouts, and the same at rest.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
+const REST_TIMEOUT_PERIOD: Duration = Duration::from_millis(100);
 /// How often a node at rest looks at its partitions all the same. Its replicas expect to hear of it within a second.
 const REST_PERIOD: Duration = Duration::from_millis(500);
 
@@ -312,7 +313,7 @@ impl Worker {
     pub fn tick(&mut self) {
         self.begin_turn();
         let is_surveying = self.note_rest();
-        let period = if self.timers.is_at_rest { TIMEOUT_PERIOD } else { ATTACH_PERIOD };
+        let period = if self.timers.is_at_rest { REST_TIMEOUT_PERIOD } else { ATTACH_PERIOD };
         self.queues.observer.tick(&self.env, (!self.peers.outbound().is_empty()).then_some(period));
         if is_surveying {
             self.peers.probe(&self.env, &mut self.queues);
@@ -322,7 +323,8 @@ impl Worker {
             self.retry_waiting();
         }
         if self.env.now >= self.timers.timeout_at {
-            self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
+            let rests = self.timers.is_at_rest && !self.timers.has_blocked;
+            self.timers.timeout_at = self.env.now + if rests { REST_TIMEOUT_PERIOD } else { TIMEOUT_PERIOD };
             self.maintain(is_surveying);
         }
         if self.env.now >= self.timers.idle_at {

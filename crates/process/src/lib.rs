@@ -12,4 +12,5 @@ mod huge_pages;
 pub mod logging;
 pub mod memory_limit;
 pub mod memory_thread;
+pub mod timer_slack;
 pub mod usage;

@@ -7,15 +7,16 @@ use crate::observation::Telemetry;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
-use stdx::PartitionId;
+use stdx::{Mono, PartitionId};
 
 /// Pauses between two steps, and between two scans.
-const BETWEEN_STEPS: Duration = Duration::from_millis(10);
+const BETWEEN_STEPS: Duration = Duration::from_millis(100);
 const BETWEEN_WALKS: Duration = Duration::from_secs(10);
-/// Pause after a scan that found no key.
+/// Pause after a scan that found no key, and while nothing has changed since the last began.
 const WITHOUT_KEYS: Duration = Duration::from_secs(1);
-/// Keys of one step, some 10 us under the lock of their partition.
-const STEP_KEYS: usize = 64;
+/// Keys of one step, and those that take some 10 us under the lock of their partition.
+const STEP_KEYS: usize = 320;
+const LOCKED_KEYS: usize = 64;
 /// Most empty positions that a step skips.
 const STEP_PLACES_MAX: usize = 1_024;
 /// How many largest keys and prefixes are kept; keys of further prefixes count to the empty one.
@@ -62,6 +63,7 @@ impl Found {
 pub(crate) struct BigKeys {
     /// Partition, database and cursor at which it resumes.
     next: (u16, u8, u64),
+    began: Mono,
     finding: Found,
     found: Option<Found>,
 }
@@ -78,6 +80,12 @@ impl Telemetry {
         let partition_locks = self.node.partition_locks();
         let now = self.node.clock.wall();
         let mut walk = self.big_keys.lock();
+        if walk.next == (0, 0, 0) {
+            if self.node.worked_at() < walk.began {
+                return WITHOUT_KEYS;
+            }
+            walk.began = self.node.clock.mono();
+        }
         let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
         let mut seen = 0;
         for _ in 0..STEP_PLACES_MAX {
@@ -93,7 +101,7 @@ impl Telemetry {
                     seen += 1;
                     finding.add(key, entry.memory_bytes());
                 };
-                *cursor = state.store.scan(*db, *cursor, STEP_KEYS, now, &mut visit);
+                *cursor = state.store.scan(*db, *cursor, LOCKED_KEYS, now, &mut visit);
             } else {
                 *cursor = 0;
             }
@@ -101,7 +109,7 @@ impl Telemetry {
                 let next = state.store.used_databases().find(|next| next > db);
                 (*partition, *db) = next.map_or((*partition + 1, 0), |next| (*partition, next));
             }
-            if seen >= STEP_KEYS / 2 {
+            if seen >= STEP_KEYS {
                 break;
             }
         }

@@ -148,9 +148,12 @@ impl LocalNode {
 
     /// Whether nothing has happened lately. Periodic tasks then seldom look at the partitions.
     pub(crate) fn is_at_rest(&self, now: Mono) -> bool {
-        let has_rested =
-            |it: &Mailbox| now >= Mono(it.activity.worked_at.load(Ordering::Relaxed)) + REST_DELAY;
-        self.mailboxes.iter().all(has_rested) && !self.serving.is_stopping()
+        now >= self.worked_at() + REST_DELAY && !self.serving.is_stopping()
+    }
+
+    /// When a worker last had work.
+    pub(crate) fn worked_at(&self) -> Mono {
+        Mono(self.mailboxes.iter().map(|it| it.activity.worked_at.load(Ordering::Relaxed)).max().unwrap_or(0))
     }
 
     /// How long a worker has been in its current turn; an idle one starts several per second.

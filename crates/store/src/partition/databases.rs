@@ -96,6 +96,7 @@ impl Databases {
         self.used.insert(db);
         let high_len = (usize::from(db) + 1).saturating_sub(self.low.len());
         if high_len > self.high.len() {
+            self.high.reserve_exact(high_len - self.high.len());
             self.high.resize_with(high_len, || None);
         }
         self.slot(db).expect("it was just made").insert(database)

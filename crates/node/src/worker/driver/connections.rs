@@ -54,6 +54,7 @@ impl Worker {
             self.env.set_shard_view(connection, Some(false));
         }
         self.env.stat(Counter::Connections, 1);
+        self.env.note_work();
         Ok(connection)
     }
 
@@ -185,6 +186,7 @@ pub(crate) fn close_departed(worker: &mut Worker) {
 /// Removes a connection and its subscriptions.
 fn forget_connection(worker: &mut Worker, conn_id: SlabId) {
     let Some(connection) = worker.clients.remove(conn_id) else { return };
+    worker.env.note_work();
     worker.env.shared.clients.records.lock().remove(&connection.session.id);
     let who = Subscriber { worker: worker.env.worker(), connection: conn_id };
     for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
