@@ -283,6 +283,9 @@ impl Worker {
     /// When `tick` wants to be called next.
     pub fn next_tick(&self) -> Mono {
         let Timers { retry_at, timeout_at, attach_at, .. } = self.timers;
+        if self.timers.is_at_rest && !self.env.node.is_at_rest(self.env.now) {
+            return self.env.now;
+        }
         let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
         let repeats =
             self.fan_outs.needs_timer() || self.peers.awaits_disk() || self.stores.is_busy(&self.env);

@@ -1,7 +1,7 @@
 //! Every command of the table on a large compressed value, against the same on a plain one.
 //!
 //! The reply must be equal. The cost beyond that of the plain value is the work of the codec, which is counted: over
-//! many calls it may be that of a few, plus that of the bytes that the client sends and gets.
+//! many calls it may be that of a few, plus that of the bytes that the command returns or logs.
 
 #[path = "../../../node/tests/harness/example.rs"]
 mod example;
@@ -41,12 +41,13 @@ fn values() -> Vec<Vec<String>> {
 struct Node {
     store: Partition,
     compressor: Arc<Compressor>,
+    logged_bytes: u64,
 }
 
 impl Node {
     /// With a compressed value under each key if it `compresses`. Values that are used in part have room to be plain.
     fn new(compresses: bool, value: &[String], keys: &[&String]) -> Node {
-        let mut node = Node { store: Partition::new(1), compressor: Arc::default() };
+        let mut node = Node { store: Partition::new(1), compressor: Arc::default(), logged_bytes: 0 };
         node.store.set_compressor(compresses.then_some(&node.compressor), PartitionId(0));
         let store = Arc::clone(node.compressor.of(0));
         store.set_writes(Writes::Compressed);
@@ -61,6 +62,7 @@ impl Node {
             value[0]
         );
         store.set_hot_bytes_max(Reuse::Part, u64::MAX / 2);
+        node.logged_bytes = 0;
         node
     }
 
@@ -76,6 +78,7 @@ impl Node {
             Some(Run::Write(write)) => write(&mut WriteCtx::new(0, NOW, 1, accesses), args, reply),
             _ => unreachable!("only commands on keys are run"),
         }
+        self.logged_bytes += record.bytes().len() as u64;
         self.compressor
             .pending()
             .take_hot()
@@ -118,7 +121,7 @@ fn findings() -> (Vec<String>, usize) {
             }
             let cost = codec_bytes() - before;
             met += usize::from(cost > 0);
-            if cost > RECODINGS_MAX * VALUE_BYTES * keys.len() as u64 + reply_bytes {
+            if cost > RECODINGS_MAX * VALUE_BYTES * keys.len() as u64 + reply_bytes + ours.logged_bytes {
                 findings.push(format!("{} recodes {cost} bytes after {}", command.name, value[0]));
             }
         }

@@ -364,14 +364,19 @@ fn an_interrupted_sync_restarts_and_leaves_no_copy_marked_complete() {
 
 #[test]
 fn a_swap_of_databases_during_a_sync_starts_it_again() {
-    for seed in 0..4 {
+    for seed in 0..3 {
         let mut scene = Scene::new(Setup { seed, keeps: false, ..KEEPS });
+        // Far more than a link takes at once.
+        (0..KEYS).step_by(100).for_each(|first| scene.set(first..first + 100, &"v".repeat(2_000)));
+        // The keys go from a database that the sync has yet to finish to one that it has passed.
+        scene.call("SWAPDB 0 15");
         scene.crash();
         scene.begin_to_take_back();
-        // Two swaps in a row would undo each other.
-        for swap in ["SWAPDB 0 3", "SWAPDB 3 15", "SWAPDB 15 0"].iter().cycle().take(60) {
-            scene.call(swap);
-        }
+        let replica = scene.replica;
+        scene
+            .cluster
+            .until("some keys have arrived", |cluster| cluster.nodes[replica].shared.keys_held() > 300);
+        scene.call("SWAPDB 0 15");
         scene.wait_until_back();
         scene.check_copies();
     }

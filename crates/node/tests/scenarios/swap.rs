@@ -60,6 +60,7 @@ fn a_redis_replica_gets_the_swap_between_the_writes_around_it() {
     let cluster = &mut Cluster::settled(Setup::default());
     let [replica, client] = [0, 1].map(|node| cluster.connect(node));
     cluster.check(replica, "REPLCONF capa eof", "OK");
+    cluster.take_bytes(replica);
     cluster.send(replica, "PSYNC ? -1");
     cluster.run(Duration::from_millis(300));
     cluster.send(replica, "REPLCONF ACK 0");

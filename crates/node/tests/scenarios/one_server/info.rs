@@ -24,7 +24,10 @@ fn every_line_has_the_keys_of_the_cluster() {
 #[test]
 fn memory_stats_measures_databases_and_scripts() {
     let (mut cluster, [a, ..]) = start(Setup::default());
-    cluster.check(a, &format!("SET {} 1 EX 100", cluster.key_on(0, "k")), "OK");
+    // A few keys need no expiry index.
+    for number in 0..10 {
+        cluster.check(a, &format!("SET {{{}}}{number} 1 EX 100", cluster.key_on(0, "k")), "OK");
+    }
     cluster.check(a, "EVAL return(1) 0", "(1)");
     let stats = ask(&mut cluster, a, "MEMORY STATS");
     assert!(stats.contains("\"lua.caches\" (9)") && stats.contains("\"db.0\" [\"overhead.hash"), "{stats}");
