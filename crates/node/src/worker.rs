@@ -217,7 +217,10 @@ impl Worker {
         for place in std::mem::take(&mut self.queues.overdue) {
             match place {
                 Flush::Connection(key) => self.process(key),
-                Flush::Link(key) => self.process_link(key),
+                Flush::Link(key) => {
+                    self.env.note_work();
+                    self.process_link(key);
+                }
             }
         }
         self.sender().send_messages();

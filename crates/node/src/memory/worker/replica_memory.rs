@@ -133,11 +133,13 @@ impl CopyRoom {
 /// sync would be given up for a size that it never needs. No partition may be locked.
 #[cold]
 pub(crate) fn compress_between_parts(env: &Env) {
+    /// The next part, as it is stored.
+    const PART_BYTES: u64 = 2 * replication::CHUNK_BYTES as u64;
     let memory = &env.memory;
-    if memory.compression.is_urgent_at(memory.usage.kept_bytes())
+    if memory.compression.is_urgent_at(memory.usage.kept_bytes() + PART_BYTES)
         && !stdx::planted("judge-copies-uncompressed")
     {
-        memory.compression.compress_for(0, env.now);
+        memory.compression.compress_for(PART_BYTES, env.now);
     }
 }
 
