@@ -20,7 +20,7 @@ pub enum Codec {
     /// For size.
     #[default]
     Zstd,
-    /// For speed. It takes a third of the time, and its values are two fifths larger.
+    /// For speed. It takes a third of the time, and its values are two thirds larger.
     Lz4,
 }
 
