@@ -529,7 +529,7 @@ pub const DIRECTIVES: &[Directive] = &[
          resident memory. Redis defaults to `no`.").live().redis(),
     Directive::new(Memory, "active-defrag-ignore-bytes", Kind::Bytes { min: 1, max: u64::MAX / 2 }, "16mb",
         "Minimum reclaimable memory to start defragmentation. active-defrag-threshold-lower must be reached \
-         too. Once resident memory has reached maxmemory, 3% of maxmemory is enough.").unit("bytes").live().redis(),
+         too. Once resident memory has reached maxmemory, 3% of maxmemory is enough, but at least 4 MB.").unit("bytes").live().redis(),
     Directive::new(Memory, "active-defrag-threshold-lower", Kind::Number { min: 0, max: 1_000 }, "10",
         "Minimum reclaimable memory to start defragmentation, in percent of used_memory.").unit("percent").live().redis(),
     Directive::new(Memory, "disable-thp", Kind::Bool, "no",
