@@ -4,6 +4,7 @@
 //! stores on and off, and a *survey* trains their dictionaries off the workers. Near a limit, a *pass* compresses the
 //! coldest plain values. Once none are left, the partitions compress what is written by themselves.
 
+mod codec;
 mod pending;
 mod review;
 mod training;

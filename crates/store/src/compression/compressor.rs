@@ -4,7 +4,7 @@ use super::dictionary::{Codec, DictionaryTotals};
 use super::{Families, Pending};
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 /// What becomes of a value that is written.
@@ -40,6 +40,7 @@ impl Reuse {
 pub struct StoreCompressor {
     pub(crate) db: u8,
     writes: AtomicU8,
+    uses_lz4: AtomicBool,
     /// Shorter values stay plain. With 0, values are compressed even if they grow.
     pub value_bytes_min: AtomicUsize,
     /// By [`Reuse`]: the memory of the hot values, and its limit.
@@ -99,12 +100,25 @@ impl StoreCompressor {
 
     /// Drops the dictionaries, and voids a training in progress. Each is freed with the last of its values.
     pub fn drop_dictionaries(&self) {
-        self.change_families(|old| Some(old.without_dictionaries(old.codec)));
+        self.change_families(|old| Some(Families { generation: old.generation + 1, ..Families::default() }));
     }
 
-    /// Compresses with this codec from now on. Another codec needs other dictionaries.
+    /// The memory of the dictionaries that new values get.
+    pub fn dictionary_bytes(&self) -> u64 {
+        self.families.lock().dictionaries.values().map(|it| it.memory_bytes()).sum()
+    }
+
+    /// The codec that new values get.
+    #[inline]
+    pub fn codec(&self) -> Codec {
+        if self.uses_lz4.load(Relaxed) { Codec::Lz4 } else { Codec::Zstd }
+    }
+
+    /// Changes that.
     pub fn set_codec(&self, codec: Codec) {
-        self.change_families(|old| (old.codec != codec).then(|| old.without_dictionaries(codec)));
+        if self.codec() != codec {
+            self.uses_lz4.store(codec == Codec::Lz4, Relaxed);
+        }
     }
 
     /// How often the dictionaries were dropped.
@@ -163,6 +177,7 @@ impl Compressor {
             Arc::new(StoreCompressor {
                 db,
                 writes: AtomicU8::new(Writes::Ignored as u8),
+                uses_lz4: AtomicBool::default(),
                 value_bytes_min: AtomicUsize::default(),
                 hot_bytes: CachePadded::default(),
                 hot_bytes_max: Default::default(),

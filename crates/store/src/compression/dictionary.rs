@@ -1,4 +1,4 @@
-//! The two codecs, and a dictionary for either.
+//! The two codecs, and a dictionary for both.
 
 use super::{lz4, zstd};
 use std::cell::Cell;
@@ -14,8 +14,8 @@ pub fn codec_bytes() -> u64 {
     CODEC_BYTES.get()
 }
 
-/// How values are compressed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// How values are compressed, in the order of their sizes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Codec {
     /// For size.
     #[default]
@@ -25,12 +25,12 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// Appends the compressed form of `plain`. A dictionary has to be one for this codec.
+    /// Appends the compressed form of `plain`.
     pub(super) fn compress(self, plain: &[u8], dictionary: Option<&Dictionary>, out: &mut Vec<u8>) {
         CODEC_BYTES.set(CODEC_BYTES.get() + plain.len() as u64);
         match self {
-            Codec::Zstd => zstd::compress(plain, dictionary.map(Dictionary::for_zstd), out),
-            Codec::Lz4 => lz4::compress(plain, dictionary.map(Dictionary::for_lz4), out),
+            Codec::Zstd => zstd::compress(plain, dictionary.map(|it| &it.for_zstd), out),
+            Codec::Lz4 => lz4::compress(plain, dictionary.map(|it| &it.for_lz4), out),
         }
     }
 
@@ -46,8 +46,8 @@ impl Codec {
         CODEC_BYTES.set(CODEC_BYTES.get() + len as u64);
         let mut plain = Vec::with_capacity(len + SLACK_BYTES);
         match self {
-            Codec::Zstd => zstd::decompress(compressed, dictionary.map(Dictionary::for_zstd), &mut plain),
-            Codec::Lz4 => lz4::decompress(compressed, dictionary.map(Dictionary::for_lz4), &mut plain),
+            Codec::Zstd => zstd::decompress(compressed, dictionary.map(|it| &it.for_zstd), &mut plain),
+            Codec::Lz4 => lz4::decompress(compressed, dictionary.map(|it| &it.for_lz4), &mut plain),
         }
         assert_eq!(plain.len(), len, "a value keeps its dictionary");
         plain
@@ -61,52 +61,31 @@ pub(super) struct DictionaryTotals {
     pub(super) bytes: AtomicU64,
 }
 
-/// A dictionary, prepared for one codec.
+/// A dictionary, prepared for both codecs.
 pub(crate) struct Dictionary {
-    prepared: Prepared,
+    for_zstd: zstd::Prepared,
+    for_lz4: lz4::Prepared,
     totals: Arc<DictionaryTotals>,
-}
-
-enum Prepared {
-    Zstd(zstd::Prepared),
-    Lz4(lz4::Prepared),
 }
 
 impl Dictionary {
     /// Trains on values that lie one after another, with these lengths. `None` if they are too few or too short.
     pub(super) fn train(
-        codec: Codec,
         values: &[u8],
         lens: &[usize],
         bytes_max: usize,
         totals: &Arc<DictionaryTotals>,
     ) -> Option<Dictionary> {
-        let content = zstd::train(values, lens, bytes_max)?;
-        let prepared = match codec {
-            Codec::Zstd => Prepared::Zstd(zstd::Prepared::new(content)?),
-            Codec::Lz4 => Prepared::Lz4(lz4::Prepared::new(content)),
-        };
-        let dictionary = Dictionary { prepared, totals: Arc::clone(totals) };
+        let content: Arc<[u8]> = zstd::train(values, lens, bytes_max)?.into();
+        let (for_lz4, for_zstd) = (lz4::Prepared::new(Arc::clone(&content)), zstd::Prepared::new(content)?);
+        let dictionary = Dictionary { for_zstd, for_lz4, totals: Arc::clone(totals) };
         totals.len.fetch_add(1, Relaxed);
         totals.bytes.fetch_add(dictionary.memory_bytes(), Relaxed);
         Some(dictionary)
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        match &self.prepared {
-            Prepared::Zstd(prepared) => prepared.memory_bytes() as u64,
-            Prepared::Lz4(prepared) => prepared.memory_bytes() as u64,
-        }
-    }
-
-    fn for_zstd(&self) -> &zstd::Prepared {
-        let Prepared::Zstd(prepared) = &self.prepared else { unreachable!("it is another codec's") };
-        prepared
-    }
-
-    fn for_lz4(&self) -> &lz4::Prepared {
-        let Prepared::Lz4(prepared) = &self.prepared else { unreachable!("it is another codec's") };
-        prepared
+        (self.for_zstd.memory_bytes() + self.for_lz4.index_bytes()) as u64
     }
 }
 

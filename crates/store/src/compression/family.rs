@@ -1,7 +1,7 @@
 //! Which dictionary a value gets: that of the narrowest of its families that has one, within its store.
 
 use super::LONG_BYTES;
-use super::dictionary::{Codec, Dictionary};
+use super::dictionary::Dictionary;
 use super::frame::Plain;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,17 +48,12 @@ fn first_word<'a>(value: &'a Plain<'_>) -> &'a [u8] {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Families {
     pub(super) dictionaries: BTreeMap<u64, Arc<Dictionary>>,
-    pub(crate) codec: Codec,
     /// How often they were all dropped, and how often they have changed in any way.
     pub(super) generation: u64,
     pub(super) version: u64,
 }
 
 impl Families {
-    pub(super) fn without_dictionaries(&self, codec: Codec) -> Families {
-        Families { dictionaries: BTreeMap::new(), codec, generation: self.generation + 1, ..*self }
-    }
-
     pub(super) fn family_of(&self, ids: FamilyIds) -> u64 {
         ids.0.into_iter().find(|id| self.dictionaries.contains_key(id)).unwrap_or(WHOLE_STORE)
     }

@@ -6,6 +6,7 @@
 use lz4_sys::LZ4_compressBound;
 use std::cell::RefCell;
 use std::ffi::{c_char, c_int, c_void};
+use std::sync::Arc;
 
 // Part of the library that `lz4-sys` builds, but not of its declarations.
 unsafe extern "C" {
@@ -53,19 +54,19 @@ impl Stream {
 pub(super) struct Prepared {
     /// It refers to the content.
     index: Stream,
-    content: Vec<u8>,
+    content: Arc<[u8]>,
 }
 
 impl Prepared {
-    pub(super) fn new(content: Vec<u8>) -> Prepared {
+    pub(super) fn new(content: Arc<[u8]>) -> Prepared {
         let mut index = Stream::new();
         // SAFETY: the content is that long, and stays where it is for as long as the index.
         unsafe { LZ4_loadDictSlow(index.0.as_mut_ptr().cast(), content.as_ptr().cast(), size(&content)) };
         Prepared { index, content }
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.content.len() + size_of_val(&*self.index.0)
+    pub(super) fn index_bytes(&self) -> usize {
+        size_of_val(&*self.index.0)
     }
 }
 

@@ -114,6 +114,7 @@ struct Trial {
 #[derive(Default)]
 pub struct Trainer {
     generation: u64,
+    codec: Codec,
     trials: BTreeMap<u64, Trial>,
 }
 
@@ -132,7 +133,12 @@ impl Trainer {
         if std::mem::replace(&mut self.generation, families.generation) != families.generation {
             self.trials.clear();
         }
-        let (estimates, found) = estimate(&families, store, samples);
+        let codec = store.codec();
+        if std::mem::replace(&mut self.codec, codec) != codec {
+            // Another ratio is then no sign of other data.
+            self.trials.values_mut().for_each(|trial| trial.ratio = None);
+        }
+        let (estimates, found) = estimate(&families, store, codec, samples);
         self.trials.retain(|id, trial| {
             trial.turnover_left -= turnover;
             trial.ratio = trial.ratio.or(estimates.get(id).map(Estimate::ratio));
@@ -214,6 +220,7 @@ fn candidates(families: &Families, ids: FamilyIds) -> impl Iterator<Item = u64> 
 fn estimate(
     families: &Families,
     store: &StoreCompressor,
+    codec: Codec,
     samples: &mut dyn Samples,
 ) -> (BTreeMap<u64, Estimate>, Survey) {
     let mut estimates: BTreeMap<u64, Estimate> = BTreeMap::new();
@@ -228,7 +235,7 @@ fn estimate(
             reducible_bytes += held - least_bytes;
         }
         if let Some((ids, plain)) = sample.read() {
-            let stored = sample.value.bytes_with(&plain, families.codec, families.dictionary_of(ids), store);
+            let stored = sample.value.bytes_with(&plain, codec, families.dictionary_of(ids), store);
             read_bytes += plain.bytes.len();
             store_bytes += stored as f64;
             match sample.value {
@@ -291,9 +298,10 @@ fn train(
         go_on_if(values.len() < wanted_bytes)
     });
 
+    let codec = store.codec();
     let compressed_len = |value: &[u8], dictionary: Option<&Dictionary>| {
         let mut out = Vec::new();
-        families.codec.compress(value, dictionary, &mut out);
+        codec.compress(value, dictionary, &mut out);
         out.len() as f64
     };
     let pays = |new: &Dictionary| {
@@ -308,7 +316,7 @@ fn train(
             || store.is_forced() && gain > 0.0
     };
     let trained = (lens.len() >= SAMPLES_MIN)
-        .then(|| Dictionary::train(families.codec, &values, &lens, size, &compressor.dictionaries));
+        .then(|| Dictionary::train(&values, &lens, size, &compressor.dictionaries));
     let trained = trained.flatten().filter(pays);
     drop((values, tests));
     compressor.sample_bytes.store(0, Relaxed);

@@ -7,6 +7,7 @@
 use ::zstd::zstd_safe::get_error_name;
 use ::zstd::zstd_safe::zstd_sys as sys;
 use std::ptr::{self, NonNull};
+use std::sync::Arc;
 use sys::ZSTD_cParameter as Parameter;
 
 /// Frames have no magic number, size or dictionary id: the record has what is needed.
@@ -50,7 +51,6 @@ pub(super) fn train(values: &[u8], lens: &[usize], bytes_max: usize) -> Option<V
         )
     };
     content.truncate(checked(len).ok()?);
-    content.shrink_to_fit();
     Some(content)
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Prepared {
     for_decompression: *const sys::ZSTD_DDict,
     /// Both lie in these, and refer to the content.
     workspaces: [Vec<u64>; 2],
-    content: Vec<u8>,
+    content: Arc<[u8]>,
 }
 
 // SAFETY: it owns what the pointers lead to, and zstd only reads a prepared dictionary.
@@ -69,7 +69,7 @@ unsafe impl Send for Prepared {}
 unsafe impl Sync for Prepared {}
 
 impl Prepared {
-    pub(super) fn new(content: Vec<u8>) -> Option<Prepared> {
+    pub(super) fn new(content: Arc<[u8]>) -> Option<Prepared> {
         const BY_REFERENCE: sys::ZSTD_dictLoadMethod_e = sys::ZSTD_dictLoadMethod_e::ZSTD_dlm_byRef;
         const TRAINED: sys::ZSTD_dictContentType_e = sys::ZSTD_dictContentType_e::ZSTD_dct_fullDict;
         let (start, len) = (content.as_ptr().cast(), content.len());

@@ -126,7 +126,7 @@ impl Database {
             let id = ValueId { partition: recoder.partition, db: recoder.store.db, hash };
             recoder.store.pending.push_long(id, bytes as u64);
         } else {
-            let new = compressed(record, &plain, recoder);
+            let new = compressed(record, &plain, recoder.store.codec(), recoder);
             self.take_compressed(hash.into(), new, recoder);
         }
         RECODE_COST + bytes
@@ -142,28 +142,25 @@ impl Database {
     /// Compresses a plain value now, whatever its length.
     fn compress(&mut self, at: Locator, key: &[u8], recoder: &Recoder<'_>) {
         let Some(record) = self.table.find(at, key).filter(|_| !(recoder.is_pinned)(key)) else { return };
-        let new = flattened(record, recoder).and_then(|plain| compressed(record, &plain, recoder));
+        let new = flattened(record, recoder)
+            .and_then(|plain| compressed(record, &plain, recoder.store.codec(), recoder));
         self.take_compressed(at, new, recoder);
     }
 
-    /// Gives a compressed value the current dictionary of its family.
+    /// Gives a compressed value the current dictionary of its family, and the current codec if that makes it smaller.
     pub(crate) fn update(&mut self, at: Locator, key: &[u8], recoder: &Recoder<'_>) {
         let Some((record, frame)) = self.table.find(at, key).and_then(|it| Some((it, it.frame()?))) else {
             return;
         };
         let plain = self.decompressed(frame);
         let dictionary = recoder.families.dictionary_for(key, &plain);
-        if frame.codec() != recoder.families.codec || self.dictionary_of(frame) != dictionary {
-            match compressed(record, &plain, recoder) {
+        let codec = frame.codec().min(recoder.store.codec());
+        if frame.codec() != codec || self.dictionary_of(frame) != dictionary {
+            match compressed(record, &plain, codec, recoder) {
                 None => self.decompress(at, key),
                 new => self.take_compressed(at, new, recoder),
             }
         }
-    }
-
-    /// Whether [`Database::update`] may have work. What zstd has compressed would grow under LZ4.
-    pub(crate) fn may_update(frame: Frame<'_>, codec: Codec) -> bool {
-        if frame.codec() == codec { frame.plain_bytes() <= LONG_BYTES } else { codec == Codec::Zstd }
     }
 
     /// Stores what [`compressed`] has made.
@@ -248,7 +245,7 @@ impl Database {
                     sized(bytes, bytes)
                 } else if plain.bytes.len() > LONG_BYTES {
                     let probe = Plain::of_string(&plain.bytes[..PROBED_BYTES]);
-                    let len = probe.compressed(recoder.families.codec, None).len();
+                    let len = probe.compressed(recoder.store.codec(), None).len();
                     sized(bytes, if probe.is_worth(len) { bytes * len / PROBED_BYTES } else { bytes })
                 } else {
                     SampledValue::Plain { value: plain.into_owned(), is_hot: is_hot() }
@@ -286,9 +283,14 @@ impl Database {
 pub(crate) type Compressed<'a> = (KeyRecord, Option<&'a Arc<Dictionary>>);
 
 /// A record like this one with that value compressed, if that is worth it.
-fn compressed<'a>(record: &KeyRecord, plain: &Plain<'_>, recoder: &Recoder<'a>) -> Option<Compressed<'a>> {
+fn compressed<'a>(
+    record: &KeyRecord,
+    plain: &Plain<'_>,
+    codec: Codec,
+    recoder: &Recoder<'a>,
+) -> Option<Compressed<'a>> {
     let dictionary = recoder.families.dictionary_for(record.key(), plain);
-    let stored = plain.compressed(recoder.families.codec, dictionary.map(Arc::as_ref));
+    let stored = plain.compressed(codec, dictionary.map(Arc::as_ref));
     recoder.is_worth(plain, stored.len()).then(|| (record.with_frame(Frame(&stored)), dictionary))
 }
 

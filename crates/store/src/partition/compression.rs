@@ -6,7 +6,9 @@ mod tests;
 use super::Partition;
 use crate::access::seconds_of;
 use crate::compression::frame::{Frame, Plain};
-use crate::compression::{Codec, CompressedTotals, Compressor, Families, Reuse, Sample, ValueId, Writes};
+use crate::compression::{
+    Codec, CompressedTotals, Compressor, Families, LONG_BYTES, Reuse, Sample, ValueId, Writes,
+};
 use crate::database::{Database, RECODE_COST, Recoder, VISIT_COST, Written};
 use crate::key_record::KeyRecord;
 use crate::locator::Locator;
@@ -162,9 +164,7 @@ impl Partition {
             let is_on = recoder.store.is_on();
             let mut keys = Vec::new();
             let walked = walk(database, from, budget, |record| {
-                let is_due = record
-                    .frame()
-                    .is_some_and(|frame| !is_on || Database::may_update(frame, recoder.families.codec));
+                let is_due = record.frame().is_some_and(|frame| !is_on || frame.plain_bytes() <= LONG_BYTES);
                 keys.extend((is_due && !(recoder.is_pinned)(record.key())).then(|| record.key().to_vec()));
                 is_due
             });
@@ -195,7 +195,7 @@ impl Partition {
         self.with_recoder(id.db, |database, recoder| {
             let record = database.find_cold(id.hash, recoder).filter(|_| recoder.store.is_on())?;
             let plain = flatten(record, recoder.form_of(record)?).into_owned();
-            Some(LongValue { id, plain, codec: recoder.families.codec, stored: None })
+            Some(LongValue { id, plain, codec: recoder.store.codec(), stored: None })
         })
     }
 

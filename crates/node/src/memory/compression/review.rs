@@ -190,8 +190,6 @@ impl Compression {
         let is_on = mode == Mode::Always || mode == Mode::Auto && fill.is_tight(store.is_on());
         let (is_eager, evicts) = (mode == Mode::Always, rules.evicts_any_of(db) && !self.node.is_standby());
         store.value_bytes_min.store(rules.value_bytes_min, Relaxed);
-        // A cache compresses every write for ever, and size costs it only its coldest keys.
-        store.set_codec(if evicts && !is_eager { Codec::Lz4 } else { Codec::Zstd });
         if !is_on || held.keys == 0 {
             let of_new =
                 if is_eager || fill.stored >= ROOMY_FILL { Writes::Compressed } else { Writes::Plain };
@@ -201,6 +199,7 @@ impl Compression {
         if (if is_on { held.keys } else { held.compressed.keys }) == 0 {
             if schedule.stores.remove(&db).is_some() {
                 store.drop_dictionaries();
+                store.set_codec(Codec::Zstd);
             }
             return is_on;
         }
@@ -224,6 +223,7 @@ impl Compression {
         if is_new || !is_eager && fill.stored < ROOMY_FILL {
             work.expect_plain_values(partitions);
         }
+        self.review_codec(db, work, held);
         work.surveys.note(held, store.generation());
         if !evicts && fill.stored >= TIGHT_FILL {
             work.surveys.hurry(self.node.clock.mono());
@@ -240,6 +240,19 @@ impl Compression {
             schedule.hot_cursor.get_or_insert_default();
         }
         true
+    }
+
+    fn review_codec(&self, db: u8, work: &mut Work, held: Held) {
+        let [.., evicted] = self.node.stats.of_database(db);
+        let value_bytes = (held.bytes + held.compressed.saved_bytes()) / held.keys;
+        let chosen = work.evictions.choose_codec(evicted, value_bytes, self.node.clock.mono());
+        let (store, codec) =
+            (self.compressor.of(db), if work.evicts && !work.is_eager { chosen } else { Codec::Zstd });
+        if codec > store.codec() {
+            // Its values are replaced before a better dictionary would pay.
+            work.update.end();
+        }
+        store.set_codec(codec);
     }
 
     /// If the store has a limit: how much of this node's part of it the copies here fill, and its fill. A node that is

@@ -7,7 +7,7 @@ use parking_lot::MutexGuard;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Random};
-use store::compression::{Sample, Samples, Writes};
+use store::compression::{Codec, Sample, Samples, Writes};
 
 /// A survey is due once this share of a store has been written or removed; after a while, the second.
 const TURNOVER: f64 = 1.0 / 16.0;
@@ -17,8 +17,11 @@ const SLOW_PERIOD: Duration = Duration::from_secs(2);
 const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// In a cache, which is never done with its writes, it doubles that rest too.
+/// In a cache that evicts quickly, and so is never done with its writes, it doubles that rest too.
 const CACHE_REST_MAX: Duration = Duration::from_secs(4);
+/// Such a cache updates its values only to free former dictionaries, once those take this share of it, or these bytes.
+const FORMER_SHARE: u64 = 64;
+const FORMER_BYTES_MAX: u64 = 8 << 20;
 /// What is copied under one lock, and most such steps of one draw.
 const COPIED_COST: usize = 128 * 1024;
 const COPIES_MAX: usize = 512;
@@ -115,8 +118,16 @@ impl Compression {
         let now = self.node.clock.mono();
         tracing::debug!(db, ?survey, time = ?now.since(began), "surveyed values for compression");
         let mut schedule = self.schedule.lock();
+        let evicts_quickly = self.compressor.of(db).codec() == Codec::Lz4;
+        let current_bytes = schedule.stores.keys().map(|db| self.compressor.of(*db).dictionary_bytes()).sum();
+        let former_bytes = self.compressor.dictionary_bytes().saturating_sub(current_bytes);
         let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
-        if survey.has_changed || work.awaits_survey() || survey.has_outdated && !work.update.is_unfinished() {
+        let is_outdated = if evicts_quickly {
+            survey.has_changed && former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE)
+        } else {
+            survey.has_changed || survey.has_outdated && !work.update.is_unfinished()
+        };
+        if is_outdated || work.awaits_survey() {
             work.update.begin(if values.sizes.1 > 0 || work.writes() != Writes::Plain {
                 locks.len()
             } else {
@@ -132,9 +143,9 @@ impl Compression {
         surveys.in_vain = if survey.has_changed { 0 } else { DOUBLINGS_MAX.min(surveys.in_vain + 1) };
         surveys.has_ended_once = true;
         surveys.is_queued &= is_only_first;
-        surveys.has_more = survey.has_trained;
+        surveys.has_more = survey.has_trained && !evicts_quickly;
         let rest = now.since(began) * REST_FACTOR;
-        let rest = if work.evicts {
+        let rest = if evicts_quickly {
             (rest * (1 << surveys.in_vain)).min(CACHE_REST_MAX)
         } else {
             rest.min(REST_MAX)

@@ -1,5 +1,6 @@
 //! What is to be done for one database, and the steps of its passes.
 
+use super::codec::Evictions;
 use super::training::Surveys;
 use super::{Compression, LOCK_COST, STEP_COST};
 use std::sync::atomic::Ordering::Relaxed;
@@ -51,6 +52,7 @@ pub(super) struct Work {
     pub(super) is_eager: bool,
     /// Any of its keys may be evicted.
     pub(super) evicts: bool,
+    pub(super) evictions: Evictions,
     /// If it has a limit: how much of this node's part of that its copies here fill, whatever their role.
     pub(super) fill_of_copies: Option<f64>,
     /// About the share of its plain size that would be saved with all cold values compressed; 0 once they are.
