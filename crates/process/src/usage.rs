@@ -44,7 +44,13 @@ impl Allocator {
 /// Resident bytes, and those of them that are pages of files.
 #[cfg(target_os = "linux")]
 pub fn resident_and_file_bytes() -> [u64; 2] {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    use std::os::unix::fs::FileExt;
+    // A full node asks hundreds of times a second, and opening takes most of the time.
+    static STATM: std::sync::LazyLock<Option<std::fs::File>> =
+        std::sync::LazyLock::new(|| std::fs::File::open("/proc/self/statm").ok());
+    let mut line = [0; 160];
+    let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
+    let statm = String::from_utf8_lossy(&line[..len]);
     let pages =
         |field| statm.split_whitespace().nth(field).and_then(|pages| pages.parse().ok()).unwrap_or(0u64);
     [1, 2].map(|field| pages(field) * rustix::param::page_size() as u64)
