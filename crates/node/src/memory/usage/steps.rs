@@ -7,6 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// All partitions together leave at most this share of the smallest limit unreported.
 const UNREPORTED_SHARE: u64 = 1_024;
+/// The same of `maxmemory` in a cache, which may be so far above it anyway.
+const CACHE_UNREPORTED_SHARE: u64 = crate::memory::eviction::EXCESS_SHARE;
 const STEP_BYTES_MAX: u64 = 16 * 1024;
 
 impl Usage {
@@ -18,12 +20,13 @@ impl Usage {
         let stores = Arc::clone(self.node.map().stores());
         // What is unreported looks like memory in transit, whose budget is a share of `maxmemory` by default.
         let transit = self.transit_limit.load(Relaxed).saturating_mul(super::BUDGET_SHARE);
-        let limits = stores.iter().map(|store| store.rules.maxmemory);
-        let limits = limits.chain([self.limit(), transit]);
-        let least = limits.filter(|limit| *limit > 0).min().unwrap_or(u64::MAX);
+        let share = if self.data.evicts.load(Relaxed) { CACHE_UNREPORTED_SHARE } else { UNREPORTED_SHARE };
+        let limits = stores.iter().map(|store| (store.rules.maxmemory, UNREPORTED_SHARE));
+        let limits = limits.chain([(self.limit(), share), (transit, share)]).filter(|(limit, _)| *limit > 0);
+        let unreported = limits.map(|(limit, share)| limit / share).min().unwrap_or(u64::MAX);
         let step = match stores.iter().any(|store| is_tight(store.db)) {
             true => 0,
-            false => least / UNREPORTED_SHARE / u64::from(self.node.partition_locks().len().max(1)),
+            false => unreported / u64::from(self.node.partition_locks().len().max(1)),
         };
         self.data.step_bytes.store(step.min(STEP_BYTES_MAX), Relaxed);
     }
