@@ -231,6 +231,18 @@ impl RaftHandle {
         self.leads(&self.metrics())
     }
 
+    /// Resolves when this node next becomes the leader; never if the group stops first.
+    pub async fn elected(&self) {
+        let mut states = self.raft().server_metrics();
+        states.mark_unchanged();
+        while states.changed().await.is_ok() {
+            if states.borrow_and_update().state == openraft::ServerState::Leader {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
     /// The current term.
     pub fn term(&self) -> u64 {
         self.metrics().current_term

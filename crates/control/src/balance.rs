@@ -19,6 +19,8 @@ const PERIOD: Duration = Duration::from_millis(250);
 const MEMBERS_PER_PERIOD: usize = 16;
 /// The same for a node that does not lead, or is alone.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
+/// What a leader at rest adds to that.
+const REST_PAUSE: Duration = Duration::from_secs(2);
 /// Longest wait for a report.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A capacity is shown for so many periods.
@@ -65,9 +67,8 @@ pub(super) async fn run(core: Arc<Core>) {
         } else if map.known_desired().is_some() {
             balancer.step(&core, Arc::clone(&map)).await;
         }
-        let _elapsed =
-            timeout(if leads && map.members.len() > 1 { PERIOD } else { IDLE_PERIOD }, placed.changed())
-                .await;
+        let period = if leads && map.members.len() > 1 { PERIOD } else { IDLE_PERIOD };
+        let _elapsed = timeout(core.until_next(period), placed.changed()).await;
     }
 }
 
@@ -80,7 +81,7 @@ impl Balancer {
         if self.holders != holders {
             // The ring is about to give a small newcomer more than it can hold, so this does not wait.
             (self.holders, self.placed_at, self.doublings) = (holders, None, 0);
-        } else if now < self.measure_at {
+        } else if now < self.measure_at || self.can_rest(core, now) {
             return;
         }
         self.measure_at = now + period(&map) - PERIOD / 10;
@@ -126,6 +127,14 @@ impl Balancer {
         if let Some(command) = command {
             self.propose(core, command, "memory").await;
         }
+    }
+
+    /// Whether a measurement can wait, since no write has reached this holder since the last one.
+    fn can_rest(&self, core: &Core, now: Mono) -> bool {
+        self.holders.contains(&core.me.node)
+            && self.uneven_since.is_none()
+            && now < self.measure_at + REST_PAUSE
+            && core.plane.is_at_rest(self.measure_at - PERIOD)
     }
 
     async fn propose(&mut self, core: &Core, command: MapCommand, uneven: &str) {

@@ -38,7 +38,7 @@ pub(super) async fn run(core: Arc<Core>) {
                 false => BUSY_PERIOD,
             };
             // An error is only the timeout: nothing has changed.
-            let _ = timeout(pause, core.in_force.subscribe().changed()).await;
+            let _ = timeout(core.until_next(pause), core.in_force.subscribe().changed()).await;
             continue;
         }
         let request = Request::Propose(MapCommand::Changes(changes));

@@ -207,6 +207,11 @@ impl Core {
         }
     }
 
+    /// The time until the next multiple of `period`. Periodic tasks that wait so long share their wake-ups.
+    pub(super) fn until_next(&self, period: Duration) -> Duration {
+        until_next(self.clock.mono(), period)
+    }
+
     /// Whether the map has this process as a member that serves.
     pub(super) fn is_registered(&self, map: &ClusterMap) -> bool {
         map.member(self.me.node)
@@ -254,6 +259,11 @@ impl Core {
     pub(super) fn myself(&self) -> Asker {
         Asker { node: self.me.node, incarnation: self.me.incarnation, version: Version::LATEST }
     }
+}
+
+/// See [`Core::until_next`].
+pub(super) fn until_next(now: Mono, period: Duration) -> Duration {
+    period - Duration::from_nanos(now.0 % period.as_nanos() as u64)
 }
 
 /// Tasks that end with the control plane. They run on its runtime, wherever they are spawned.

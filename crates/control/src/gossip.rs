@@ -19,8 +19,9 @@ use std::time::Duration;
 use stdx::{Clock, Mono, NodeId};
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep};
 
+use super::core::until_next;
 use super::disk::Disk;
 use super::events::EventBus;
 use super::split_brain::Claim;
@@ -228,8 +229,10 @@ impl Runner {
     /// Runs until the leave has spread; forever without one.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         let mut buffer = vec![0u8; DATAGRAM_BYTES_MAX + 1];
-        let mut housekeeping = interval(HOUSEKEEPING);
-        housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut housekeeping =
+            interval_at(Instant::now() + until_next(self.clock.mono(), HOUSEKEEPING), HOUSEKEEPING);
+        self.keep_house();
+        housekeeping.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut snapshots = interval(SNAPSHOT_PERIOD);
         snapshots.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

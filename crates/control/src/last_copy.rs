@@ -128,7 +128,7 @@ pub(super) fn tell_lost(core: &Core, map: &ClusterMap, lost: usize) {
 pub(super) async fn run(core: Arc<Core>) {
     let mut lost_since: Option<Mono> = None;
     loop {
-        sleep(PERIOD).await;
+        sleep(core.until_next(PERIOD)).await;
         let map = core.raft.map();
         if !core.is_registered(&map) {
             continue;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Mono, NodeId, planted};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::core::Core;
 use super::rpc::{Answer, Asker, Request};
@@ -28,8 +28,8 @@ use stopping::{Presence, Stopping};
 
 /// Time between steps, unless there is a new map to plan for first.
 const STEP_PERIOD: Duration = Duration::from_millis(25);
-/// Time between steps in a single-node cluster.
-const ALONE_PERIOD: Duration = Duration::from_millis(250);
+/// The same in a single-node cluster, and on a node that does not lead.
+const IDLE_PERIOD: Duration = Duration::from_millis(200);
 /// A leader without a quorum acknowledgement for this long decides nothing: it may be the one that is cut
 /// off, and its proposals would take effect once the network heals.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(400);
@@ -44,9 +44,13 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut placed = core.placed.subscribe();
     loop {
         let is_alone = core.raft.map().is_sole_member(core.me.node);
-        let period = if is_alone { ALONE_PERIOD } else { STEP_PERIOD };
-        // An error is only the timeout.
-        let _ = timeout(period, placed.changed()).await;
+        let leads = core.raft.is_leader();
+        let period = if leads && !is_alone { STEP_PERIOD } else { IDLE_PERIOD };
+        tokio::select! {
+            () = sleep(core.until_next(period)) => {}
+            _ = placed.changed() => {}
+            () = core.raft.elected(), if !leads => {}
+        }
         if maps.has_changed().is_err() {
             return;
         }

@@ -18,7 +18,7 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut wanted = None;
     let mut answered = BTreeSet::new();
     for round in 0usize.. {
-        sleep(PERIOD).await;
+        sleep(core.until_next(PERIOD)).await;
         let unknown = core.plane.unknown_password();
         if unknown != wanted {
             wanted = unknown;

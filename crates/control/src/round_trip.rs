@@ -28,7 +28,7 @@ pub(super) async fn watch(core: Arc<Core>, config: Config) {
     let mut samples: BTreeMap<NodeId, VecDeque<Duration>> = BTreeMap::new();
     let mut warnings = RateLimit::default();
     loop {
-        sleep(PERIOD).await;
+        sleep(core.until_next(PERIOD)).await;
         let peers = peers(&core);
         let sent = core.clock.mono();
         let mut probes = JoinSet::new();

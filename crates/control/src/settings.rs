@@ -32,7 +32,7 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
     let mut maps = core.in_force.subscribe();
     loop {
         // A new map ends the wait, so that a new member's ports are known before it has partitions.
-        let _elapsed = timeout(PERIOD, maps.changed()).await;
+        let _elapsed = timeout(core.until_next(PERIOD), maps.changed()).await;
         let map = core.raft.map();
         if !core.is_registered(&map) {
             continue;

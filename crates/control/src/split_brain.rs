@@ -76,7 +76,7 @@ pub(super) async fn is_claimed_at_start(core: &Core) -> bool {
 /// Looks for lost members while this node leads or has no lease, and stops serving if this node is one.
 pub(super) async fn watch(core: Arc<Core>) {
     for round in 0.. {
-        sleep(LOOK_PERIOD).await;
+        sleep(core.until_next(LOOK_PERIOD)).await;
         let map = core.raft.map();
         let other = core.gossip.claimed_by().filter(|cluster| *cluster != map.cluster_id);
         if let Some(cluster) = other.filter(|_| map.is_sole_member(core.me.node)) {

@@ -34,7 +34,7 @@ pub(super) async fn watch(core: Arc<Core>) {
     let mut since: BTreeMap<NodeId, Mono> = BTreeMap::new();
     let mut namesake_looks = 0;
     loop {
-        sleep(LOOK_PERIOD).await;
+        sleep(core.until_next(LOOK_PERIOD)).await;
         let map = core.raft.map();
         let now = core.clock.mono();
         // A node's predecessor counts as alive until it is failed over.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use cluster::balance::MemoryReport;
 use cluster::map::Assignment;
 use parking_lot::{Mutex, RwLock};
 use stdx::{Mono, NodeId, planted};
@@ -60,6 +61,8 @@ pub(crate) struct Credits {
     of_replicas: RwLock<BTreeMap<NodeId, Account>>,
     /// As a replica.
     holdings: Mutex<Holdings>,
+    /// What placement was told last, and when.
+    last_report: Mutex<Option<(Mono, MemoryReport)>>,
     /// The usage above which credits are renewed early; 0 if no primary asks.
     renew_above: AtomicU64,
     /// What stands in for a limit that was lowered, or 0.
@@ -145,6 +148,7 @@ impl Credits {
             compression: Arc::clone(compression),
             of_replicas: RwLock::default(),
             holdings: Mutex::default(),
+            last_report: Mutex::default(),
             renew_above: AtomicU64::default(),
             interim_limit: AtomicU64::default(),
             limit_set_at: AtomicU64::default(),

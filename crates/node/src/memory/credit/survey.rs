@@ -42,6 +42,24 @@ impl Credits {
     /// What placement needs to know of this node; `None` without a limit.
     pub(crate) fn memory_report(&self) -> Option<MemoryReport> {
         let limits = Some(self.node.limits()).filter(|limits| limits.memory_bytes_max > 0)?;
+        let (now, last) = (self.node.clock.mono(), &mut *self.last_report.lock());
+        // It looks at every database of every partition.
+        if last.as_ref().is_none_or(|(at, _)| !self.node.is_at_rest(*at)) {
+            *last = Some((now, self.measure_memory(&limits)));
+        }
+        let (_, report) = last.clone()?;
+        Some(MemoryReport { limit: limits.memory_bytes_max, overhead: self.overhead_bytes(), ..report })
+    }
+
+    fn overhead_bytes(&self) -> u64 {
+        // Until each node has told its overhead from what is in transit, the last to do so would look the emptiest.
+        let is_unmeasured = self.compression.is_running()
+            && self.node.clock.mono().since(Mono(self.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
+        let used = self.usage.kept_bytes() + if is_unmeasured { self.usage.transit_bytes() } else { 0 };
+        used.saturating_sub(self.usage.data.bytes.load(Relaxed))
+    }
+
+    fn measure_memory(&self, limits: &Limits) -> MemoryReport {
         let locks = self.node.partition_locks();
         let size = |id: &PartitionId| {
             let state = locks.get(*id)?.state.lock();
@@ -59,16 +77,12 @@ impl Credits {
             let writes = state.primary()?.last().counter as u32;
             Some((*id, writes.wrapping_add(state.store.look_ups())))
         };
-        // Until each node has told its overhead from what is in transit, the last to do so would look the emptiest.
-        let is_unmeasured = self.compression.is_running()
-            && self.node.clock.mono().since(Mono(self.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
-        let used = self.usage.kept_bytes() + if is_unmeasured { self.usage.transit_bytes() } else { 0 };
-        Some(MemoryReport {
+        MemoryReport {
             requests: self.node.routing().held.iter().filter_map(requests).collect(),
             limit: limits.memory_bytes_max,
-            overhead: used.saturating_sub(self.usage.data.bytes.load(Relaxed)),
+            overhead: self.overhead_bytes(),
             partitions: self.node.routing().held.iter().filter_map(size).collect(),
-        })
+        }
     }
 
     /// Renews the figures that credits rest on. Runs twenty times a second.
