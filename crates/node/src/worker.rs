@@ -278,6 +278,7 @@ impl Worker {
                 Flush::Link(key) => self.peers.note_flush(*key),
             }
         }
+        self.queues.shared_bytes_left = self.env.shared_bytes_max;
         into.clear();
         std::mem::swap(&mut self.queues.flush, into);
         flush_pipes(self, into);

@@ -33,7 +33,7 @@ pub const NULL_ARRAY: &[u8] = b"*-1\r\n";
 pub const NULL: &[u8] = b"_\r\n";
 
 /// What a bulk takes besides its bytes, at most: `$`, twenty digits and two line ends.
-const BULK_OVERHEAD_BYTES_MAX: usize = 1 + 20 + 4;
+pub const BULK_OVERHEAD_BYTES_MAX: usize = 1 + 20 + 4;
 /// What a header takes at most: a type byte, twenty digits and a line end.
 const HEADER_BYTES_MAX: usize = 1 + 20 + 2;
 /// What stands at a [`Mark`] until the length is known.
@@ -169,6 +169,14 @@ impl<'a> Reply<'a> {
         bytes.splice(..0, self.out.drain(..));
         bytes.extend_from_slice(b"\r\n");
         *self.out = bytes;
+    }
+
+    /// Like [`Reply::bulk`], but leaves out the `len` bytes themselves. Returns where they belong.
+    pub fn bulk_without_bytes(&mut self, len: usize) -> usize {
+        self.header(b'$', len);
+        let at = self.out.len();
+        self.raw(b"\r\n");
+        at
     }
 
     fn long_bulk(&mut self, bytes: &[u8]) {

@@ -176,7 +176,7 @@ impl Primary {
         self.keeps_unconfirmed = true;
     }
 
-    /// Sends records that are longer than `bytes` in parts.
+    /// Sends records in parts of `bytes`, if they are longer than a few of those.
     pub fn send_in_parts(&mut self, bytes: usize) {
         self.part_bytes = Some(bytes);
     }

@@ -13,6 +13,9 @@ pub(crate) const RECORD_HEADER_BYTES: usize = 8 + 8 + 4;
 /// The record buffer grows by doubling up to this size.
 const DOUBLED_BYTES_MAX: usize = 64 * 1024;
 
+/// A long record gets this share more, so that its completion does not make the buffer grow again.
+const SPARE_SHARE: usize = 256;
+
 /// Encoded records whose lengths are known to be valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records<'a> {
@@ -89,7 +92,9 @@ pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
 pub(crate) fn reserve(out: &mut Vec<u8>, bytes: usize) {
     if out.capacity() - out.len() < bytes {
         // Grow by an eighth: a small record after a huge one must not double the buffer.
-        out.reserve_exact(bytes.max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)));
+        out.reserve_exact(
+            (bytes + bytes / SPARE_SHARE).max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)),
+        );
     }
 }
 

@@ -22,6 +22,7 @@ mod carryless;
 mod cursor;
 mod database_set;
 mod layout;
+mod shared_part;
 
 pub use clock::{Clock, Mono, Wall};
 pub use cursor::{Cursor, Part};
@@ -30,3 +31,4 @@ pub use id::{Epoch, MapVersion, NodeId, PartitionId, Seq, Slot};
 pub use layout::{Layout, SlotMap};
 pub use planted::planted;
 pub use random::Random;
+pub use shared_part::SharedPart;

@@ -7,12 +7,14 @@ use crate::compression::frame::{Form, Frame};
 use crate::database::Database;
 use crate::deadlines::TICKET_BYTES;
 use crate::key_record::{KeyRecord, value_of, with_effect};
+use crate::record::LargeValue;
 use crate::segment::SLOT_BYTES;
 use crate::string::{Repr, StringRef};
 use effect::Effect;
 use effect::Kind;
 use std::sync::Arc;
 use stdx::Wall;
+use stdx::heap::Buffer;
 
 /// A key's value and what is known about the key, borrowed from the partition.
 #[derive(Clone, Copy, Debug)]
@@ -137,6 +139,13 @@ impl<'a> EntryRef<'a> {
     #[inline(always)]
     pub fn plain(&self) -> Option<&'a [u8]> {
         self.record.plain()
+    }
+
+    /// A long string that can be kept without a copy, whatever becomes of the key.
+    #[inline]
+    pub fn shared_string(&self) -> Option<&'a Arc<Buffer>> {
+        let LargeValue::Shared(bytes) = &self.record.as_large()?.value else { return None };
+        Some(bytes)
     }
 
     /// When the key expires, if ever.

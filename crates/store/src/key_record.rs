@@ -129,7 +129,9 @@ fn large_value<'r>(record: &'r KeyRecord, large: &'r Large<Object>) -> ValueRef<
     match &large.value {
         LargeValue::Object(Object::Filter(filter)) => ValueRef::Filter(filter),
         LargeValue::Object(Object::Collection(collection)) => collection.value(),
-        LargeValue::Bytes(_) => record.string().map_or_else(|| packed_collection(record), ValueRef::String),
+        LargeValue::Bytes(_) | LargeValue::Shared(_) => {
+            record.string().map_or_else(|| packed_collection(record), ValueRef::String)
+        }
     }
 }
 

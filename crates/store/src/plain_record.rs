@@ -93,7 +93,9 @@ pub(crate) fn rebuilt(record: &KeyRecord, value: &Plain<'_>, hash_seed: u64) -> 
             return object(Collection::Json(Box::new(Document::from_stored(&value.bytes, hash_seed))));
         }
     };
-    if value.was_large {
+    if value.was_large && value.form.is_string() {
+        KeyRecord::large(key, encoding, LargeValue::of_string(&value.bytes), expire_at, access)
+    } else if value.was_large {
         KeyRecord::large(key, encoding, LargeValue::Bytes(Buffer::of(&value.bytes)), expire_at, access)
     } else {
         KeyRecord::packed(key, encoding, &value.bytes, expire_at, access)

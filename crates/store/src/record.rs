@@ -43,10 +43,13 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
+use std::sync::Arc;
 use stdx::Wall;
 use stdx::heap::{self, Buffer};
 use stdx::prefetch::prefetch_address;
 
+/// A shorter string is copied to a reply in less time than a system call of its own takes.
+const SHARED_BYTES_MIN: usize = 32 * 1024;
 /// Most bytes of a packed record's key and value together.
 pub(crate) const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key of a packed record.
@@ -126,6 +129,8 @@ pub(crate) struct Large<O> {
 #[derive(Debug)]
 pub(crate) enum LargeValue<O> {
     Bytes(Buffer),
+    /// A string that a reply may refer to. A change copies it first if one does.
+    Shared(Arc<Buffer>),
     Object(O),
 }
 
@@ -135,21 +140,43 @@ const _: () = is_send::<Large<Infallible>>();
 // SAFETY: a record owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
 unsafe impl<O: Payload + Send> Send for Record<O> {}
 
+impl<O> LargeValue<O> {
+    pub(crate) fn of_string(bytes: &[u8]) -> LargeValue<O> {
+        let buffer = Buffer::of(bytes);
+        if bytes.len() < SHARED_BYTES_MIN {
+            LargeValue::Bytes(buffer)
+        } else {
+            LargeValue::Shared(buffer.into())
+        }
+    }
+
+    #[inline]
+    fn buffer(&self) -> Option<&Buffer> {
+        match self {
+            LargeValue::Bytes(bytes) => Some(bytes),
+            LargeValue::Shared(bytes) => Some(bytes),
+            LargeValue::Object(_) => None,
+        }
+    }
+
+    fn buffer_mut(&mut self) -> Option<&mut Buffer> {
+        match self {
+            LargeValue::Bytes(bytes) => Some(bytes),
+            LargeValue::Shared(bytes) => Some(Arc::make_mut(bytes)),
+            LargeValue::Object(_) => None,
+        }
+    }
+}
+
 impl<O> Large<O> {
     /// The bytes of a string or of what is packed; others have none.
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
-        match &self.value {
-            LargeValue::Bytes(bytes) => bytes,
-            LargeValue::Object(_) => &[],
-        }
+        self.value.buffer().map_or(&[], |buffer| buffer)
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
-        match &mut self.value {
-            LargeValue::Bytes(bytes) => bytes,
-            LargeValue::Object(_) => &mut [],
-        }
+        self.value.buffer_mut().map_or(&mut [], |buffer| buffer)
     }
 }
 
@@ -445,6 +472,9 @@ impl<O: Payload> Record<O> {
                     + allocation_bytes(large.key.len())
                     + match &large.value {
                         LargeValue::Bytes(bytes) => bytes.memory_bytes(),
+                        LargeValue::Shared(bytes) => {
+                            allocation_bytes(size_of::<([usize; 2], Buffer)>()) + bytes.memory_bytes()
+                        }
                         LargeValue::Object(object) => object.memory_bytes(),
                     }
             }

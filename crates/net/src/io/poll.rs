@@ -463,6 +463,9 @@ impl Loop {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         let place = socket.place;
         let is_closing = socket.sealed.is_some() && self.core.is_closing(place);
+        if socket.sealed.is_none() && socket.gone == 0 {
+            self.core.send_shared(place, &socket.stream);
+        }
         let Some(output) = self.core.output(place) else { return self.close(index) };
         let before = socket.unsent();
         let written = match &mut socket.sealed {

@@ -6,7 +6,9 @@ use super::{Arrival, Connection, Handle, LinkRequest, Settings};
 use crate::tls::Session;
 use node::{SlabId, Worker};
 use process::logging::RateLimit;
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use std::collections::VecDeque;
+use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::Ordering;
@@ -22,6 +24,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const STOP_MAX: Duration = Duration::from_millis(500);
 /// Longest wait for events.
 const PATIENCE_MAX: Duration = Duration::from_millis(100);
+
+#[cfg(target_os = "linux")]
+const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+#[cfg(not(target_os = "linux"))]
+const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT;
 
 /// What a socket is to the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -95,7 +102,30 @@ pub(super) struct Core {
     complaints: RateLimit,
 }
 
+impl From<Place> for node::Flush {
+    fn from(place: Place) -> node::Flush {
+        match place {
+            Place::Client(key) => node::Flush::Connection(key),
+            Place::Link(key) => node::Flush::Link(key),
+        }
+    }
+}
+
 impl Core {
+    /// Sends a large value straight from the store, as far as the socket takes it now. Only for a socket that is not
+    /// encrypted, and has sent all that it has taken from the output.
+    #[inline]
+    pub(super) fn send_shared(&mut self, place: Place, socket: &impl AsFd) {
+        let send = |pieces: [&[u8]; 3]| {
+            let mut nothing = SendAncillaryBuffer::default();
+            // The write of the rest meets the same error.
+            sendmsg(socket, &pieces.map(IoSlice::new), &mut nothing, SEND_FLAGS).unwrap_or(0)
+        };
+        if let Some(sent) = self.worker.send_shared(place.into(), send) {
+            self.sent(place, sent, false, false);
+        }
+    }
+
     pub(super) fn new(
         index: usize,
         settings: Settings,
@@ -253,10 +283,7 @@ impl Core {
     /// Whether the worker has more to do once the output is sent.
     #[cfg(target_os = "linux")]
     pub(super) fn awaits_send(&self, place: Place) -> bool {
-        self.worker.awaits_send(match place {
-            Place::Client(key) => node::Flush::Connection(key),
-            Place::Link(key) => node::Flush::Link(key),
-        })
+        self.worker.awaits_send(place.into())
     }
 
     /// Whether the worker wants it closed once everything is sent.

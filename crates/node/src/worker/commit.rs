@@ -79,7 +79,8 @@ pub(crate) fn attach_peers(
     let me = env.index;
     let workers = env.node.config.workers;
     let partition_locks = &env.partition_locks;
-    for handle in partition_locks.iter().skip(me).step_by(workers) {
+    let is_led = |id: PartitionId| env.routing.primary(id) == Some(env.routing.me);
+    for handle in partition_locks.iter().skip(me).step_by(workers).filter(|handle| is_led(handle.id)) {
         let wants = |peer: &replication::Peer, last, committed| match peer.stage {
             // Its link was full, or it keeps records until it gets a commit notice.
             Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),

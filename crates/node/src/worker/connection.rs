@@ -27,7 +27,7 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use stdx::{Mono, SlotMap};
+use stdx::{Mono, SharedPart, SlotMap};
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
 const OPEN_REPLIES_MAX: usize = 16 * 1024;
@@ -100,6 +100,8 @@ pub(crate) struct Connection {
     pub(crate) input: Vec<u8>,
     /// Bytes to send.
     pub(crate) output: Vec<u8>,
+    /// A value that belongs in those, until the driver comes for them.
+    pub(crate) shared: Option<SharedPart>,
     /// Bytes that the driver has taken from `output` and not sent yet.
     pub(crate) leaving: usize,
     pub(crate) flow: Flow,
@@ -194,6 +196,7 @@ impl Connection {
             session,
             input: Vec::new(),
             output: Vec::new(),
+            shared: None,
             leaving: 0,
             flow: Flow::default(),
             parser: Parser::new(),
@@ -371,7 +374,7 @@ impl Connection {
 
     /// Bytes that wait to be sent, those behind open replies included.
     pub(crate) fn unsent_bytes(&self) -> usize {
-        self.output.len() + self.leaving + self.slot_bytes
+        self.unread_bytes() + self.slot_bytes
     }
 
     /// Opens a slot for a reply that is known but has to wait.

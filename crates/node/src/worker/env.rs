@@ -19,6 +19,10 @@ use stdx::{Mono, Random, Wall};
 pub(crate) const CHOKE_BYTES: usize = 1024 * 1024;
 /// After this long in one turn, a pipeline's remaining commands move to later turns, one each if need be.
 pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
+/// A value that a reply refers to is copied at the end of the turn, if its socket is full. So under a limit, those of one
+/// turn may have only this share of it, or these bytes.
+const SHARED_SHARE: u64 = 256;
+const SHARED_BYTES_MIN: u64 = 2 * 1024 * 1024;
 
 /// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
 pub(crate) struct Env {
@@ -40,6 +44,8 @@ pub(crate) struct Env {
     /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
     pub(crate) is_over_budget: bool,
     pub(crate) input_bytes_max: usize,
+    /// The size of the values that the replies of one turn may refer to.
+    pub(crate) shared_bytes_max: usize,
     /// The traffic of this worker, in bytes, at which the next check is due.
     pub(crate) pressure_due_at: u64,
     /// Clients have read keys of this node's replicas lately, so prefetching those pays.
@@ -71,6 +77,7 @@ impl Env {
             turn_began: now,
             is_over_budget: false,
             input_bytes_max: CHOKE_BYTES,
+            shared_bytes_max: SHARED_BYTES_MIN as usize,
             pressure_due_at: 0,
             reads_replicas: false,
             awaits_messages_until: Mono::default(),
@@ -118,6 +125,10 @@ impl Env {
         self.memory.eviction.set_policy(self.limits.eviction);
         self.memory.set_limits(&self.limits);
         self.memory.compression.heed_new_rules();
+        self.shared_bytes_max = match self.limits.has_budget() {
+            true => SHARED_BYTES_MIN.max(self.limits.memory_bytes_max / SHARED_SHARE) as usize,
+            false => usize::MAX,
+        };
     }
 
     /// Whether no command waits for a partition without a primary any more: the others of its connection would too.

@@ -105,6 +105,7 @@ impl PeerLinks {
         self.batching.age();
         for key in self.links.keys() {
             if let Some(link) = self.links.get_mut(key) {
+                link.free_large_buffers(|| 0);
                 let buffered = link.buffered_bytes();
                 bytes += buffered;
                 allocated_bytes += buffered.max(link.input.capacity() + link.output.capacity());

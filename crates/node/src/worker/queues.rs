@@ -22,6 +22,8 @@ use stdx::{NodeId, PartitionId};
 pub(crate) struct Queues {
     pub(crate) searches: crate::search::worker::Searches,
     pub(super) flush: Vec<Flush>,
+    /// The size of the values that outputs may still refer to until then.
+    pub(super) shared_bytes_left: usize,
     pub(crate) deliveries: VecDeque<(ReplyTo, Delivery)>,
     pub(crate) to_replicate: Vec<PartitionId>,
     /// Buffer for the recipients of committed replies, reused for every link.

@@ -86,6 +86,8 @@ fn send_records(
     part_bytes: Option<usize>,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) {
+    /// A follower copies parts once more than a whole record.
+    const WHOLE_PARTS_MAX: usize = 4;
     let last = log.last().counter;
     while peer.sent < last {
         let Some((records, newest)) = log.some_after(peer.sent, part_bytes.unwrap_or(RECORDS_BYTES_MAX))
@@ -100,7 +102,7 @@ fn send_records(
             "records are sent in order, at least one at a time"
         );
         let bytes = records.len_bytes();
-        let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
+        let is_sent = match part_bytes.filter(|part_bytes| bytes > WHOLE_PARTS_MAX * *part_bytes) {
             Some(part_bytes) => {
                 send_parts(records.as_bytes(), peer, primary_epoch, committed, part_bytes, send)
             }

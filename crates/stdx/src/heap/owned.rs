@@ -22,6 +22,8 @@ pub struct Buffer {
 
 // SAFETY: it owns its block alone, and any thread may free a block.
 unsafe impl Send for Buffer {}
+// SAFETY: nothing changes it through a shared reference.
+unsafe impl Sync for Buffer {}
 
 impl Default for Buffer {
     fn default() -> Buffer {

@@ -2,6 +2,7 @@
 
 use super::{LargeValue, PACKED_BYTES_MAX, Payload, Record};
 use crate::defrag::Mover;
+use std::sync::Arc;
 use stdx::heap::Buffer;
 
 impl<O: Payload> Record<O> {
@@ -26,6 +27,8 @@ impl<O: Payload> Record<O> {
         }
         match &mut self.as_large_mut()?.value {
             LargeValue::Bytes(bytes) => mover.buffer(bytes),
+            // One that is being sent is left to the next pass.
+            LargeValue::Shared(bytes) => Arc::get_mut(bytes).into_iter().for_each(|it| mover.buffer(it)),
             LargeValue::Object(object) => object.relocate(mover),
         }
         original

@@ -37,8 +37,7 @@ impl<O: Payload> Record<O> {
         if fits(key.len(), stored.bytes().len()) {
             return Record::packed(key, stored.encoding(), stored.bytes(), expire_at, access);
         }
-        let value = Buffer::of(&value.bytes());
-        Record::large(key, Encoding::STRING, LargeValue::Bytes(value), expire_at, access)
+        Record::large(key, Encoding::STRING, LargeValue::of_string(&value.bytes()), expire_at, access)
     }
 
     /// A record that holds a packed collection.
@@ -235,7 +234,7 @@ impl<O: Payload> Record<O> {
 
     /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
     pub(crate) fn before_splice(&self, offset: u64, len: usize) -> Option<SpliceUndo> {
-        let LargeValue::Bytes(value) = &self.as_large()?.value else { return None };
+        let value = self.as_large()?.value.buffer()?;
         let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(value.len());
         let overwritten = value[offset..value.len().min(offset + len)].into();
         let is_raw = self.encoding() == Encoding::RAW;
@@ -244,7 +243,7 @@ impl<O: Payload> Record<O> {
 
     /// Restores what was there before the last splice that is not rolled back yet.
     pub(crate) fn undo_splice(&mut self, undo: &SpliceUndo) {
-        let Some(Large { value: LargeValue::Bytes(value), .. }) = self.as_large_mut() else {
+        let Some(value) = self.as_large_mut().and_then(|large| large.value.buffer_mut()) else {
             unreachable!("the key holds what the change left");
         };
         value.truncate(undo.len);
@@ -262,7 +261,7 @@ impl<O: Payload> Record<O> {
 
 impl<O> Large<O> {
     fn splice(&mut self, offset: usize, end: usize, part: &[u8]) {
-        let LargeValue::Bytes(value) = &mut self.value else { return };
+        let Some(value) = self.value.buffer_mut() else { return };
         if end > value.capacity() {
             value.set_capacity(end + end.min(GROWTH_BYTES_MAX));
         }

@@ -57,6 +57,7 @@ impl Loop {
         let mut taken: SmallVec<[(usize, Vec<u8>); BATCH_MAX]> = SmallVec::new();
         for (at, index) in indexes.iter().enumerate() {
             let socket = self.sockets.get(*index).filter(|socket| socket.sealed.is_none() && !socket.full);
+            socket.iter().for_each(|socket| self.core.send_shared(socket.place, &socket.stream));
             let output = socket.and_then(|socket| self.core.output(socket.place));
             if let Some(output) = output.filter(|output| !output.is_empty()) {
                 taken.push((at, std::mem::take(output)));

@@ -41,6 +41,9 @@ impl Loop {
             // A link's remaining output is useless once the peer is gone.
             return self.close(index);
         }
+        if matches!(socket.sending, Sending::No) && socket.session.is_none() {
+            self.core.send_shared(place, &socket.stream);
+        }
         let Some(output) = self.core.output(place) else { return self.close(index) };
         match socket.sending {
             Sending::No if output.is_empty() => return self.finish(index, 0),
@@ -110,6 +113,9 @@ impl Loop {
             self.core.still_sends(place, 0);
         }
         let sent = outgoing.len_sent();
+        if socket.session.is_none() {
+            self.core.send_shared(place, &socket.stream);
+        }
         let Some(output) = self.core.output(place) else { return self.close(index) };
         let buffer = outgoing.into_buffer();
         if output.is_empty() {
@@ -119,7 +125,14 @@ impl Loop {
             return self.finish(index, sent);
         }
         self.core.sent(place, sent, false, false);
-        self.write(index)
+        self.write(index)?;
+        // A busy link has two buffers, which take turns.
+        if matches!(place, Place::Link(_))
+            && let Some(output) = self.core.output(place).filter(|it| it.capacity() == 0)
+        {
+            *output = buffer;
+        }
+        Ok(())
     }
 
     /// Everything is sent: closes the socket if that was the last, otherwise goes on receiving.

@@ -242,7 +242,14 @@ fn read_share<'a>(
         unchanged = unchanged.min(state.unchanged_for(hash, env.now));
         let at = out.len();
         let mut reply = Reply::new(&mut out, version);
-        hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
+        hits += u64::from(fast_op::get(
+            &state.store,
+            client,
+            key,
+            location.locator,
+            &mut reply,
+            &mut fast_op::Sharing::default(),
+        ));
         if out.get(at) == Some(&b'-') {
             // GET and MGET differ about values that are no strings.
             return None;

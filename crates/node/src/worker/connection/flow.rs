@@ -103,6 +103,11 @@ impl Connection {
         }
     }
 
+    pub(crate) fn discard_output(&mut self) {
+        self.output.clear();
+        self.shared = None;
+    }
+
     /// Frees large empty buffers.
     pub(crate) fn trim(&mut self) {
         self.trim_to(BUFFER_KEEP_BYTES, QUEUE_KEPT_MAX);
@@ -133,7 +138,7 @@ impl Connection {
     /// Bytes that are ready for the client and that it has not read.
     #[inline]
     pub(crate) fn unread_bytes(&self) -> usize {
-        self.output.len() + self.leaving
+        self.output.len() + self.leaving + self.shared.as_ref().map_or(0, |part| part.bytes.len())
     }
 
     /// The connection's total transit memory.

@@ -69,9 +69,31 @@ impl Worker {
     pub fn output(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
         let connection = self.clients.get_mut(conn_id)?;
         if connection.killed {
-            connection.output.clear();
+            connection.discard_output();
+        }
+        if let Some(part) = connection.shared.take() {
+            part.copy_into(&mut connection.output, 0);
         }
         Some(&mut connection.output)
+    }
+
+    /// Lets `send` take an output that refers to a value in the store, without a copy. Returns what that returns: the
+    /// bytes that have left at once. The rest is in the output then. A driver need not call this.
+    #[inline]
+    pub fn send_shared(&mut self, place: Flush, send: impl FnOnce([&[u8]; 3]) -> usize) -> Option<usize> {
+        let (part, output) = match place {
+            Flush::Connection(key) => {
+                let connection = self.clients.get_mut(key).filter(|it| !it.killed)?;
+                (connection.shared.take()?, &mut connection.output)
+            }
+            Flush::Link(key) => {
+                let link = self.peers.link_mut(key)?;
+                (link.shared.take()?, &mut link.output)
+            }
+        };
+        let sent = send(part.pieces(output));
+        part.copy_into(output, sent);
+        Some(sent)
     }
 
     /// Reports how many bytes the driver has taken from the output but could not send immediately.
@@ -173,7 +195,7 @@ pub(crate) fn close_departed(worker: &mut Worker) {
         let Some(connection) = worker.clients.get_mut(key) else { continue };
         // Reading resumes a throttled client in the next turn, so reading nothing would keep the worker from sleeping.
         if connection.unread_bytes() > 0 || stdx::planted("resume-a-departed-client-in-every-turn") {
-            connection.output.clear();
+            connection.discard_output();
             (connection.leaving, connection.flow.taken_bytes) = (0, 0);
             worker.trim(key);
         } else {

@@ -8,12 +8,12 @@ use crate::wire::{Frame, RESPONSE_HEADER_BYTES, Received, SingleKeyRequest, Stat
 use crate::worker::Worker;
 use crate::worker::commit::attach_peers;
 use crate::worker::commit::record_sender::sender_of;
-use crate::worker::connection::BUFFER_KEEP_BYTES;
 use crate::worker::driver::settle;
 use crate::worker::env::{CHOKE_BYTES, Env, TURN_TIME};
 use crate::worker::fast_path::peer_batch::{FRAMES_MAX, FrameRun};
 use crate::worker::notify::tracking::listener;
 use crate::worker::parse::prefetch::{prefetch_keys, prefetch_records};
+use crate::worker::peer::links::outbox::kept_bytes_max;
 use crate::worker::peer::links::{Link, LinkPeer, WantedLink};
 use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::queues::Flush;
@@ -83,7 +83,11 @@ impl Worker {
 
     /// The bytes to send on a link; the driver removes what it has sent.
     pub fn link_output(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
-        Some(&mut self.peers.link_mut(link_id)?.output)
+        let link = self.peers.link_mut(link_id)?;
+        if let Some(part) = link.shared.take() {
+            part.copy_into(&mut link.output, 0);
+        }
+        Some(&mut link.output)
     }
 
     /// Whether a link is to be closed.
@@ -98,15 +102,11 @@ impl Worker {
         self.env.stat(Counter::LinkWrites, u64::from(sent > 0));
     }
 
-    /// Call after each write to a link: frees large empty buffers, and resumes what waited for space.
+    /// Call after each write to a link: frees the empty buffers that are too large to keep, and resumes what waited for space.
     pub fn trim_link(&mut self, link_id: SlabId) {
         self.peers.link_has_sent(&self.env, &mut self.queues, link_id);
         if let Some(link) = self.peers.link_mut(link_id) {
-            for buffer in [&mut link.input, &mut link.output] {
-                if buffer.is_empty() && buffer.capacity() > 4 * BUFFER_KEEP_BYTES {
-                    *buffer = Vec::new();
-                }
-            }
+            link.free_large_buffers(|| kept_bytes_max(&self.env));
         }
     }
 

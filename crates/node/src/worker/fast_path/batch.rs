@@ -38,7 +38,7 @@ use crate::worker::parse::{FEW_ARGS, ParsedBatch, Step};
 use crate::worker::peer::forwarder::Forwarder;
 use crate::worker::peer::links::outbox::PIECES_MIN;
 use crate::worker::request::orders_by_commit;
-use commands::fast_op::Client;
+use commands::fast_op::{Client, Sharing};
 use commands::session::Session;
 use commands::{Args, Command, Placed, ReadCtx, Run, Shortcut, WriteCtx, fast_op};
 use protocol::{Reply, Version};
@@ -73,6 +73,7 @@ pub(crate) struct BatchRunner<'w> {
     pub(crate) lookups: LookupCounts,
     /// Keyspace events are on: a write to an expired key raises one, so it takes the general path.
     pub(crate) tells_expiry: bool,
+    pub(crate) sharing: Sharing,
     /// For what few commands need.
     pub(super) env: &'w Env,
     pub(crate) commit: CommitContext<'w>,
@@ -122,6 +123,9 @@ impl FastPath<'_> {
         let ran = replies.len;
         if ran > 0 && !self.env.node.may_still_serve(self.env.now) {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
+        }
+        if replies.shared.is_some() {
+            self.keep_shared(connection, (batch, input, steps.start), base, &mut out, &mut replies);
         }
         if std::mem::take(&mut replies.ends_large) {
             large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);
@@ -196,6 +200,9 @@ impl FastPath<'_> {
             reply_to,
             connection.replies_to_come(),
         );
+        if steps.len() == 1 && connection.is_direct() && connection.shared.is_none() {
+            runner.sharing.bytes_max = self.queues.shared_bytes_left;
+        }
         let mut reader = ReplicaReader::new(self.env, &mut self.queues.for_primaries);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.joins_batch()) {
             let is_unconfirmed =
@@ -263,6 +270,9 @@ impl FastPath<'_> {
                 break;
             }
         }
+        if runner.sharing.part.is_some() {
+            replies.shared = runner.sharing.part.take();
+        }
         let (lookups, woken) = runner.finish();
         self.queues.has_woken |= !woken.is_empty();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
@@ -297,6 +307,7 @@ impl<'w> BatchRunner<'w> {
             version,
             lookups: LookupCounts::default(),
             tells_expiry: env.node.events.enabled().is_on(),
+            sharing: Sharing::default(),
             env,
             commit: CommitContext {
                 reply_to,
@@ -366,7 +377,8 @@ impl<'w> BatchRunner<'w> {
         let mut reply = Reply::new(out, self.version);
         if shortcut == Shortcut::Get {
             let start = reply.len();
-            let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
+            let hit =
+                fast_op::get(&state.store, self.client, key, location.locator, &mut reply, &mut self.sharing);
             if !hit && is_due(state, self.client, key, location) {
                 reply.truncate(start);
                 return None;

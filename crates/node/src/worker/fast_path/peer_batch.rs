@@ -27,10 +27,11 @@ use crate::worker::request::orders_by_commit;
 use cluster::Role;
 use commands::fast_op::Client;
 use commands::{Args, Command, Shortcut};
+use protocol::reply::BULK_OVERHEAD_BYTES_MAX;
 use replication::Message;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use stdx::PartitionId;
+use stdx::{PartitionId, SharedPart};
 use store::Garbage;
 
 /// Most frames of a batch.
@@ -108,7 +109,8 @@ impl FastPath<'_> {
         }
     }
 
-    /// Runs requests until anything unusual occurs, then reads the clock. Records each reply's end in `out`.
+    /// Runs requests until anything unusual occurs, then reads the clock. Records each reply's end in `out`, and
+    /// returns the value that belongs in the last.
     fn run_peer_batch(
         &mut self,
         link_id: SlabId,
@@ -116,8 +118,8 @@ impl FastPath<'_> {
         locations: &[KeyLocation],
         out: &mut Vec<u8>,
         replies: &mut SmallVec<[(usize, CommandResult); FRAMES_MAX]>,
-    ) {
-        let Some(first) = requests.first() else { return };
+    ) -> Option<SharedPart> {
+        let first = requests.first()?;
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
         let stats = self.env.node.stats.of(self.env.index);
         let mut tally = Tally::default();
@@ -130,6 +132,10 @@ impl FastPath<'_> {
             reply_to,
             RepliesToCome::by_id(first.id),
         );
+        if self.peers.link(link_id).is_some_and(|link| link.shared.is_none()) {
+            // With its framing it goes in one frame.
+            runner.sharing.bytes_max = whole_bytes_max(self.env).saturating_sub(BULK_OVERHEAD_BYTES_MAX);
+        }
         let mut known = None;
         let mut sender = None;
         for (request, location) in requests.iter().zip(locations) {
@@ -156,11 +162,12 @@ impl FastPath<'_> {
             };
             replies.push((out.len(), result));
             tally.add_several(Some(command), 1);
-            if request.len_bytes().max(out.len() - start) > BATCHED_BYTES_MAX {
+            if request.len_bytes().max(out.len() - start) > BATCHED_BYTES_MAX || runner.sharing.part.is_some()
+            {
                 break;
             }
         }
-        let db = runner.client.db;
+        let (db, shared) = (runner.client.db, runner.sharing.part.take());
         let (lookups, woken) = runner.finish();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
@@ -174,6 +181,7 @@ impl FastPath<'_> {
                 self.report_execution(link_id, last, started);
             }
         }
+        shared
     }
 
     /// Tells the sender that a request has been executing since `started`.
@@ -223,9 +231,16 @@ impl FastPath<'_> {
         let requests = &requests[..first_waiting.unwrap_or(requests.len())];
         let mut out = std::mem::take(&mut link.scratch);
         let mut replies: SmallVec<[(usize, CommandResult); FRAMES_MAX]> = SmallVec::new();
-        self.run_peer_batch(link_id, requests, locations, &mut out, &mut replies);
+        let mut shared = self.run_peer_batch(link_id, requests, locations, &mut out, &mut replies);
+        if let Some((end, _)) = replies.last_mut().filter(|(_, result)| shared.is_some() && result.waits)
+            && let Some(part) = shared.take()
+        {
+            *end += part.bytes.len();
+            part.copy_into(&mut out, 0);
+        }
         if !replies.is_empty() && !self.env.node.may_still_serve(self.env.now) {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
+            shared = None;
         }
         let whole_bytes_max = whole_bytes_max(self.env);
         let mut long = Vec::<(u64, Vec<u8>)>::new();
@@ -245,6 +260,12 @@ impl FastPath<'_> {
                     if orders_by_commit(self.env) {
                         link.note_unconfirmed(request.id, frame::split_era(request.era).1);
                     }
+                } else if let Some(part) = shared.take_if(|part| part.at < *end) {
+                    link.tell_cut(self.env);
+                    let head = frame::response_head(request.id, Status::Done, reply.len() + part.bytes.len());
+                    link.output.extend_from_slice(&head);
+                    link.shared = Some(SharedPart { at: link.output.len() + part.at - start, ..part });
+                    link.output.extend_from_slice(reply);
                 } else if reply.len() > whole_bytes_max && *end == out.len() {
                     out.drain(..start);
                     long.push((request.id, std::mem::take(&mut out)));

@@ -49,6 +49,8 @@ pub(crate) struct Link {
     pub(crate) peer: LinkPeer,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Vec<u8>,
+    /// A value that belongs in the output, until the driver comes for that.
+    pub(crate) shared: Option<stdx::SharedPart>,
     /// What waits for space in the output.
     pub(crate) outbox: Outbox,
     /// What has arrived of frames that come in pieces.
@@ -92,6 +94,7 @@ impl Link {
             peer,
             input: Vec::new(),
             output: Vec::new(),
+            shared: None,
             outbox: Outbox::default(),
             inbox: Inbox::default(),
             gated: GatedReplies::default(),

@@ -60,16 +60,21 @@ pub(super) fn large_step(
     {
         replies = &replies[earlier..];
     }
-    let (command, argv) = command_of(batch, input, last);
-    let request_bytes = batch.step(last).map_or(0, |step| step.span.len());
-    observe::sizes(
-        env,
-        &connection.observed(),
-        command,
-        Args::new(&argv),
-        request_bytes,
-        Some(replies.len()),
-    );
+    observe_sizes(env, connection, batch, input, last, replies.len());
+}
+
+/// The same for a step whose reply has this size.
+pub(super) fn observe_sizes(
+    env: &Env,
+    connection: &mut Connection,
+    batch: &ParsedBatch,
+    input: &[u8],
+    step: usize,
+    reply_bytes: usize,
+) {
+    let (command, argv) = command_of(batch, input, step);
+    let request_bytes = batch.step(step).map_or(0, |step| step.span.len());
+    observe::sizes(env, &connection.observed(), command, Args::new(&argv), request_bytes, Some(reply_bytes));
 }
 
 #[inline(never)]

@@ -37,7 +37,8 @@ impl BatchRunner<'_> {
             let Some(state) = state else { break };
             let start = out.len();
             let mut reply = Reply::new(out, self.version);
-            let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
+            let hit =
+                fast_op::get(&state.store, self.client, key, location.locator, &mut reply, &mut self.sharing);
             if out.get(start) == Some(&b'-') || !hit && is_due(state, self.client, key, location) {
                 out.truncate(start);
                 break;

@@ -36,7 +36,8 @@ impl BatchRunner<'_> {
             let (key, _) = batch.key(step, input)?;
             let state = self.lock.switch_to(self.partition_locks, location.partition)?;
             reader.admits(state, client.db, key, location).then_some(())?;
-            let is_hit = fast_op::get(&state.store, client, key, location.locator, &mut reply);
+            let is_hit =
+                fast_op::get(&state.store, client, key, location.locator, &mut reply, &mut self.sharing);
             reader.note(client, location.partition, key, is_hit);
             LookupCounts::of(1, u64::from(is_hit))
         } else {

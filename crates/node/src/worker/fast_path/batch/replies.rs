@@ -4,7 +4,9 @@ use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
 use crate::worker::connection::{Connection, RepliesToCome};
 use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::batch::CommandResult;
-use crate::worker::parse::COMMANDS_MAX;
+use crate::worker::fast_path::batch::observation::observe_sizes;
+use crate::worker::parse::{COMMANDS_MAX, ParsedBatch};
+use stdx::SharedPart;
 
 /// The replies of a batch; most need only be counted.
 #[derive(Default)]
@@ -12,6 +14,8 @@ pub(crate) struct Replies {
     /// The batch ended because of the size of its last request or of its replies.
     pub(super) ends_large: bool,
     pub(super) len: usize,
+    /// The value of its only reply.
+    pub(super) shared: Option<SharedPart>,
     /// Bitmap of the commands that wrote.
     wrote: u64,
     /// Bitmap of the replies that wait for a commit.
@@ -81,6 +85,27 @@ impl Replies {
 }
 
 impl FastPath<'_> {
+    /// Gives the connection the shared value of a batch of one `step`. A reply that has to wait gets a copy.
+    #[cold]
+    pub(super) fn keep_shared(
+        &mut self,
+        connection: &mut Connection,
+        (batch, input, step): (&ParsedBatch, &[u8], usize),
+        base: usize,
+        out: &mut Vec<u8>,
+        replies: &mut Replies,
+    ) {
+        let Some(part) = replies.shared.take() else { return };
+        observe_sizes(self.env, connection, batch, input, step, out.len() - base + part.bytes.len());
+        if let Some(end) = replies.edges.last_mut() {
+            *end += part.bytes.len();
+            part.copy_into(out, 0);
+        } else {
+            self.queues.shared_bytes_left -= part.bytes.len();
+            connection.shared = Some(part);
+        }
+    }
+
     /// Replaces the replies with errors after the lease expired during the batch: values read may be stale,
     /// and writes may or may not survive.
     pub(super) fn withhold(
@@ -93,6 +118,7 @@ impl FastPath<'_> {
     ) {
         out.truncate(base);
         replies.edges.clear();
+        replies.shared = None;
         for result in replies.iter() {
             let slot = places.gated();
             places.answered(result.waits || result.is_forwarded);

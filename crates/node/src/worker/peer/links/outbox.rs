@@ -34,6 +34,9 @@ const PRESSED_CLIENT_BYTES_MAX: usize = 64 * 1024;
 /// Divisor of the transit memory budget that limits a link's queued long replies, and its sync chunks in
 /// flight. One reply may exceed it.
 const LINK_SHARE: u64 = 8;
+/// A link always keeps an empty buffer up to the first size, and up to the second until its next survey.
+const SMALL_BUFFER_BYTES: usize = 256 * 1024;
+const KEPT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Syncs that may run at once on a link with any budget.
 const SYNCS_MIN: u64 = 2;
 
@@ -113,7 +116,7 @@ impl Outbox {
 
 impl Link {
     fn unsent_bytes(&self) -> usize {
-        self.output.len() + self.outbox.leaving
+        self.output.len() + self.outbox.leaving + self.shared.as_ref().map_or(0, |part| part.bytes.len())
     }
 
     #[inline]
@@ -146,6 +149,17 @@ impl Link {
             self.outbox.starved.push_back(partition);
         }
         has_room
+    }
+
+    /// Frees its large empty buffers, unless they are within `bytes_max`.
+    #[inline]
+    pub(crate) fn free_large_buffers(&mut self, bytes_max: impl Fn() -> usize) {
+        for buffer in [&mut self.input, &mut self.output] {
+            if buffer.is_empty() && buffer.capacity() > SMALL_BUFFER_BYTES && buffer.capacity() > bytes_max()
+            {
+                *buffer = Vec::new();
+            }
+        }
     }
 
     /// The link's transit memory.
@@ -331,6 +345,11 @@ impl PeerLinks {
         *link.outbox.replied.entry(client).or_default() += bytes;
         true
     }
+}
+
+/// The largest buffer that a link keeps for its next frames: a new one would be copied as it grows.
+pub(crate) fn kept_bytes_max(env: &Env) -> usize {
+    KEPT_BYTES_MAX.min(env.memory.usage.transit_budget() / LINK_SHARE) as usize
 }
 
 /// Longest request or reply that goes on a link in one frame.

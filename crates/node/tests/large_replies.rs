@@ -1,0 +1,95 @@
+//! A large value is sent from the store, and the buffers of large replies are used again.
+
+mod linked;
+#[path = "harness/platform.rs"]
+mod platform;
+
+use linked::Linked;
+use node::{Flush, SlabId, Worker};
+use protocol::encode_command;
+use stdx::{Clock, Wall};
+
+const VALUE_BYTES: usize = 100_000;
+
+fn cluster(nodes: u8) -> (Linked, SlabId) {
+    let mut linked = Linked::new(Clock::manual(Wall(1_700_000_000_000)), nodes.into(), nodes.min(2));
+    let client = linked.workers[0].accept(String::new(), String::new(), 0).expect("there is room");
+    (linked, client)
+}
+
+fn send(worker: &mut Worker, client: SlabId, command: &[&[u8]]) {
+    encode_command(worker.input(client).expect("open"), command);
+    worker.process(client);
+}
+
+fn call(linked: &mut Linked, client: SlabId, command: &[&[u8]]) -> Vec<u8> {
+    linked.turn(0, |worker| send(worker, client, command));
+    linked.until_quiet();
+    std::mem::take(linked.workers[0].output(client).expect("open"))
+}
+
+fn bulk(value: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", value.len()).as_bytes(), value, b"\r\n"].concat()
+}
+
+#[test]
+fn a_reply_keeps_its_value_whatever_is_written_before_it_is_sent() {
+    let value: Vec<u8> = (0..VALUE_BYTES).map(|at| (at % 251) as u8).collect();
+    let writes: [(&[&[u8]], &str); 4] = [
+        (&[b"SETRANGE", b"k", b"7", b"new"], ":100000\r\n"),
+        (&[b"APPEND", b"k", b"new"], ":100003\r\n"),
+        (&[b"SET", b"k", b"new"], "+OK\r\n"),
+        (&[b"DEL", b"k"], ":1\r\n"),
+    ];
+    for (write, answer) in writes {
+        for taken in [0, 3, VALUE_BYTES / 2, VALUE_BYTES + 12] {
+            let (mut linked, client) = cluster(1);
+            call(&mut linked, client, &[b"SET", b"k", &value]);
+            linked.turn(0, |worker| {
+                send(worker, client, &[b"GET", b"k"]);
+                send(worker, client, write);
+            });
+            let (worker, mut received) = (&mut linked.workers[0], Vec::new());
+            let sent = worker.send_shared(Flush::Connection(client), |pieces| {
+                assert_eq!(pieces[1].len(), VALUE_BYTES, "it was not copied");
+                received.extend_from_slice(&pieces.concat()[..taken]);
+                taken
+            });
+            assert_eq!(sent, Some(taken));
+            received.append(worker.output(client).expect("open"));
+            assert!(received == [&bulk(&value), answer.as_bytes()].concat(), "{answer} after {taken}");
+        }
+    }
+}
+
+#[test]
+fn a_driver_that_only_takes_the_output_gets_whole_values_from_every_node() {
+    let (mut linked, client) = cluster(3);
+    for number in 0..12 {
+        let (key, value) = ([b'a' + number], vec![number; VALUE_BYTES]);
+        assert_eq!(call(&mut linked, client, &[b"SET", &key, &value]), b"+OK\r\n");
+        for _ in 0..2 {
+            assert!(call(&mut linked, client, &[b"GET", &key]) == bulk(&value), "{number}");
+        }
+    }
+}
+
+#[test]
+fn the_next_large_reply_gets_the_buffer_of_the_last() {
+    let (mut linked, client) = cluster(1);
+    call(&mut linked, client, &[b"HSET", b"k", b"large", &[0; VALUE_BYTES], b"small", b"1"]);
+    let mut capacity_for = |field: &[u8]| {
+        linked.turn(0, |worker| send(worker, client, &[b"HGET", b"k", field]));
+        let worker = &mut linked.workers[0];
+        let output = worker.output(client).expect("open");
+        let (len, capacity) = (output.len(), output.capacity());
+        output.clear();
+        worker.count_io(client, 0, len as u64);
+        worker.trim(client);
+        assert!(worker.output(client).expect("open").capacity() < VALUE_BYTES, "an idle client keeps none");
+        capacity
+    };
+    let large = capacity_for(b"large");
+    assert_eq!(capacity_for(b"small"), large);
+    assert!(capacity_for(b"small") < VALUE_BYTES, "its replies are small now");
+}
