@@ -51,11 +51,15 @@ pub(crate) fn mark_of(hash: u64) -> u32 {
 
 /// Records whose marks share the first `depth` bits.
 #[derive(Debug)]
+#[repr(C, align(8))]
 pub(crate) struct Segment<O: Payload> {
     slots: Array<Option<Record<O>>>,
-    len: u32,
-    depth: u32,
+    /// The count of records, above [`DEPTH_BITS`] for the depth.
+    len_and_depth: u32,
 }
+
+const DEPTH_BITS: u32 = MARK_BITS.ilog2();
+const _: () = assert!(size_of::<Segment<std::convert::Infallible>>() == 16, "every table has one at least");
 
 impl<O: Payload> Segment<O> {
     pub(crate) fn new(depth: u32) -> Segment<O> {
@@ -69,11 +73,11 @@ impl<O: Payload> Segment<O> {
 
     /// Bits of the mark that all records here share.
     pub(crate) fn depth(&self) -> u32 {
-        self.depth
+        self.len_and_depth % (1 << DEPTH_BITS)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.len as usize
+        (self.len_and_depth >> DEPTH_BITS) as usize
     }
 
     pub(crate) fn slots(&self) -> usize {
@@ -189,7 +193,7 @@ impl<O: Payload> Segment<O> {
     /// Takes the record out of `slot` and moves back those behind it that are not at home.
     pub(crate) fn remove(&mut self, slot: usize) -> Option<Record<O>> {
         let removed = self.slots[slot].take()?;
-        self.len -= 1;
+        self.len_and_depth -= 1 << DEPTH_BITS;
         let mut gap = slot;
         let mut next = self.after(gap);
         while let Some(record) = &self.slots[next]
@@ -222,8 +226,8 @@ impl<O: Payload> Segment<O> {
     /// Keeps the records whose next bit is zero and moves the rest to a new segment. `mark_of_key` rehashes.
     pub(crate) fn split(&mut self, mark_of_key: impl Fn(&[u8]) -> u32) -> Segment<O> {
         let upper_len = self.upper_len();
-        let mut upper = Segment::with_slots(self.depth + 1, slots_for(upper_len));
-        let mut lower = Segment::with_slots(self.depth + 1, slots_for(self.len() - upper_len));
+        let mut upper = Segment::with_slots(self.depth() + 1, slots_for(upper_len));
+        let mut lower = Segment::with_slots(self.depth() + 1, slots_for(self.len() - upper_len));
         for slot in 0..self.slots() {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
                 ahead.prefetch();
@@ -246,7 +250,7 @@ impl<O: Payload> Segment<O> {
     /// The lowest mark whose home is `home`, less the shared prefix; for the slot after the last, all marks.
     pub(crate) fn first_of_home(&self, home: usize) -> u64 {
         let tag = ((home as u64) << TAG_BITS).div_ceil(self.slots() as u64);
-        tag << (MARK_BITS - TAG_BITS - self.depth)
+        tag << (MARK_BITS - TAG_BITS - self.depth())
     }
 
     /// The records whose home is `home`. Prefetches one that a walk from home to home will soon reach.
@@ -348,11 +352,11 @@ impl<O: Payload> Segment<O> {
     }
 
     fn with_slots(depth: u32, slots: usize) -> Segment<O> {
-        Segment { slots: Array::new(slots), len: 0, depth }
+        Segment { slots: Array::new(slots), len_and_depth: depth }
     }
 
     fn rebuild(&mut self, slots: usize) {
-        let mut rebuilt = Segment::with_slots(self.depth, slots);
+        let mut rebuilt = Segment::with_slots(self.depth(), slots);
         self.slots.iter_mut().filter_map(Option::take).for_each(|record| {
             rebuilt.insert_tagged(record);
         });
@@ -374,13 +378,13 @@ impl<O: Payload> Segment<O> {
             slot = self.after(slot);
             std::mem::swap(&mut self.slots[slot], &mut displaced);
         }
-        self.len += 1;
+        self.len_and_depth += 1 << DEPTH_BITS;
         steps
     }
 
     #[inline]
     fn tag(&self, mark: u32) -> u16 {
-        ((mark << self.depth) >> (MARK_BITS - TAG_BITS)) as u16
+        ((mark << self.depth()) >> (MARK_BITS - TAG_BITS)) as u16
     }
 
     #[inline]

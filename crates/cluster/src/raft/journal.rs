@@ -72,7 +72,8 @@ pub(super) enum Record {
 struct Mirror {
     node: Option<u64>,
     vote: Option<Vote<u64>>,
-    entries: BTreeMap<u64, Entry<TypeConfig>>,
+    /// Boxed, since the nodes of the tree stay half empty.
+    entries: BTreeMap<u64, Box<Entry<TypeConfig>>>,
     purged: Option<LogId<u64>>,
     committed: Option<LogId<u64>>,
     snapshot: Option<StoredSnapshot>,
@@ -92,7 +93,7 @@ impl Mirror {
             Record::Node(node) => self.node = Some(node),
             Record::Vote(vote) => self.vote = Some(vote),
             Record::Entry(entry) => {
-                self.entries.insert(entry.log_id.index, entry);
+                self.entries.insert(entry.log_id.index, entry.into());
             }
             Record::Truncate(from) => {
                 self.entries.split_off(&from);
@@ -156,7 +157,7 @@ impl Mirror {
     fn newest(&self) -> State {
         let mut state = self.snapshot.clone().map(State::of).unwrap_or_default();
         let behind = state.applied.map_or(0, |log_id| log_id.index + 1);
-        for entry in self.entries.range(behind..).map(|(_, entry)| entry.clone()) {
+        for entry in self.entries.range(behind..).map(|(_, entry)| Entry::clone(entry)) {
             state.apply(entry);
         }
         state
@@ -197,7 +198,7 @@ impl Mirror {
         records.extend(self.vote.map(Record::Vote));
         records.extend(self.purged.map(Record::Purge));
         records.extend(self.snapshot.clone().map(|snapshot| Record::Snapshot(Box::new(snapshot))));
-        records.extend(self.entries.values().cloned().map(Record::Entry));
+        records.extend(self.entries.values().map(|entry| Record::Entry(Entry::clone(entry))));
         records.extend(self.committed.map(Record::Committed));
         records
     }
@@ -391,7 +392,7 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        Ok(self.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.lock().entries.range(range).map(|(_, entry)| Entry::clone(entry)).collect())
     }
 
     async fn limited_get_log_entries(
@@ -409,7 +410,7 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
             if bytes > SENT_BYTES_MAX && !entries.is_empty() {
                 break;
             }
-            entries.push(entry.clone());
+            entries.push(Entry::clone(entry));
         }
         Ok(entries)
     }

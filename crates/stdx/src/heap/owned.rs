@@ -152,9 +152,12 @@ impl Drop for Buffer {
     }
 }
 
-/// Like a boxed slice. The byte before the elements says how far into its block they start.
-#[derive(Debug)]
-pub struct Array<T>(NonNull<[T]>);
+/// Like a boxed slice, in twelve bytes. The byte before the elements says how far into its block they start.
+#[repr(C, packed(4))]
+pub struct Array<T> {
+    first: NonNull<T>,
+    len: u32,
+}
 
 // SAFETY: it owns its elements and its block alone, and any thread may free a block.
 unsafe impl<T: Send> Send for Array<T> {}
@@ -170,7 +173,7 @@ impl<T: Default> Array<T> {
             block.add(padding - 1).write(padding as u8);
             let first = block.add(padding).cast::<T>();
             (0..len).for_each(|index| first.add(index).write(T::default()));
-            Array(NonNull::slice_from_raw_parts(first, len))
+            Array { first, len: u32::try_from(len).expect("no table has so many slots in one piece") }
         }
     }
 
@@ -204,10 +207,21 @@ impl<T> Array<T> {
         (bytes.saturating_add(align), align)
     }
 
+    #[inline(always)]
+    fn elements(&self) -> NonNull<[T]> {
+        NonNull::slice_from_raw_parts(self.first, self.len as usize)
+    }
+
     fn block(&self) -> (NonNull<u8>, usize) {
-        let first = self.0.cast::<u8>();
+        let first = self.elements().cast::<u8>();
         // SAFETY: `new` wrote the length of the padding there.
         (unsafe { first.sub(first.sub(1).read().into()) }, Self::block_len_and_align(self.len()).0)
+    }
+}
+
+impl<T: std::fmt::Debug> std::fmt::Debug for Array<T> {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        (**self).fmt(out)
     }
 }
 
@@ -217,7 +231,7 @@ impl<T> Deref for Array<T> {
     #[inline(always)]
     fn deref(&self) -> &[T] {
         // SAFETY: the elements are aligned, written and owned.
-        unsafe { self.0.as_ref() }
+        unsafe { self.elements().as_ref() }
     }
 }
 
@@ -225,7 +239,7 @@ impl<T> DerefMut for Array<T> {
     #[inline(always)]
     fn deref_mut(&mut self) -> &mut [T] {
         // SAFETY: as in `deref`; the owner is borrowed mutably.
-        unsafe { self.0.as_mut() }
+        unsafe { self.elements().as_mut() }
     }
 }
 
@@ -234,7 +248,7 @@ impl<T> Drop for Array<T> {
         let (block, len) = self.block();
         // SAFETY: neither the elements nor the block, which `new` allocated so, are used again.
         unsafe {
-            self.0.drop_in_place();
+            self.elements().drop_in_place();
             free(block, len);
         }
     }
