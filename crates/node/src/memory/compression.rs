@@ -182,7 +182,7 @@ impl Compression {
     /// Does what is due in the background. Returns when to come again, and whether that is worth waking a worker.
     pub(crate) fn work_in_background(&self, now: Mono) -> (Mono, bool) {
         let Some(mut schedule) = self.schedule.try_lock() else {
-            return (now + STEP_PAUSE, true);
+            return (now + STEP_PAUSE, self.is_running.load(Relaxed));
         };
         if now >= schedule.review_at || self.is_outdated() {
             self.review_if_changed(&mut schedule, now);
