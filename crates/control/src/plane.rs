@@ -390,14 +390,14 @@ impl Plane for NodePlane {
             let (buckets, ..) = stats.buckets(command);
             latency.iter_mut().zip(buckets).for_each(|(sum, count)| *sum += count);
         }
-        let info = self.shared.info();
+        let (info, keys) = self.shared.brief_info();
         Sample {
             commands: info.stats.commands_processed,
             input_bytes: info.stats.net_input_bytes,
             output_bytes: info.stats.net_output_bytes,
             hits: info.stats.keyspace_hits,
             misses: info.stats.keyspace_misses,
-            keys: info.keyspace.iter().map(|db| db.keys).sum(),
+            keys,
             memory_bytes: info.memory.dataset,
             memory_used_bytes: info.memory.used.saturating_sub(info.memory.startup),
             memory_saved_bytes: info.memory.compression.values.saved_bytes(),

@@ -17,6 +17,25 @@ impl Shared {
         self.info_with(figures)
     }
 
+    /// Only its figures of clients, commands and memory, and the keys that this node is primary of. That takes a
+    /// fraction of the time where there are many stores.
+    pub fn brief_info(&self) -> (InfoData, u64) {
+        let (mut info, mut keys) = (InfoData::default(), 0);
+        for handle in self.node.partition_locks().iter() {
+            let mut state = handle.state.lock();
+            keys += if state.primary().is_some() { state.store.len_all() } else { 0 };
+            info.persistence.record_counters.push(state.last().counter);
+            info.memory.dataset += state.store.memory_bytes();
+            for db in state.store.used_databases() {
+                info.memory.compression.values += state.store.compressed_totals(db);
+            }
+        }
+        self.fill_clients(&mut info);
+        self.fill_stats(&mut info);
+        self.node.platform.complete_info(&mut info);
+        (info, keys)
+    }
+
     pub(crate) fn info_with(&self, figures: Totals) -> InfoData {
         let mut info = InfoData::default();
         let routing = self.node.routing();
