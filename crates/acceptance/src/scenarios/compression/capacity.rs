@@ -73,16 +73,15 @@ pub(super) fn check(context: &Context, corpora: &[Corpus], report: &mut Report) 
             Cache::start(&valkey, &[])?.fill(corpus)?,
             Cache::start(&redis, &[])?.fill(corpus)?,
         ];
-        let times = keys[0] / keys[1];
-        report.at_least(
-            &format!("{name}: keys, of Valkey's"),
-            times,
-            if is_mixed { MIXED_MIN } else { EACH_MIN },
-            "x",
-        );
-        let [own, of_valkey, of_redis] = keys.map(|keys| keys * 1e3 / LIMIT_BYTES as f64);
+        // From here on it evicts quickly, and so uses the faster codec.
+        let replaced = cache.fill(corpus)?;
+        let (times, least) = (keys[0] / keys[1], if is_mixed { MIXED_MIN } else { EACH_MIN });
+        report.at_least(&format!("{name}: keys, of Valkey's"), times, least, "x");
+        report.at_least(&format!("{name}: the same once all are replaced"), replaced / keys[1], least, "x");
+        let [own, of_valkey, of_redis, replaced] =
+            [keys[0], keys[1], keys[2], replaced].map(|keys| keys * 1e3 / LIMIT_BYTES as f64);
         let repeats = corpus.gain_by_repeats()?;
-        report.note(format!("{name}: million keys per GB: {own:.2}, Valkey {of_valkey:.2}, Redis {of_redis:.2}; repeated values add {repeats:.1}% to the ratio"));
+        report.note(format!("{name}: million keys per GB: {own:.2}, once replaced {replaced:.2}, Valkey {of_valkey:.2}, Redis {of_redis:.2}; repeated values add {repeats:.1}% to the ratio"));
         product *= if is_mixed { 1.0 } else { times };
         ratios.push(cache.ratio()?);
 
