@@ -54,7 +54,8 @@ fn a_string_of_any_length_takes_a_few_bytes_more() {
         let expected = match len {
             ..255 => [8, 13],
             255..=4_080 => [10, 15],
-            _ => [1 + size_of::<Large<Infallible>>(); 2],
+            4_081..super::SHARED_BYTES_MIN => [1 + size_of::<Large<Infallible>>(); 2],
+            _ => [33 + size_of::<Large<Infallible>>(); 2],
         };
         assert_eq!([None, Some(Wall(2_000_000_000_000))].map(beyond), expected, "{len}");
     }
