@@ -199,6 +199,8 @@ impl Worker {
         if self.env.limits_version != self.env.shared.settings.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
             self.env.note_work();
+            // No key is to be evicted for them under a lower limit.
+            self.spare_buffers = SpareBuffers::default();
             self.peers.send_settings(&self.env, &mut self.queues);
         }
         self.refresh_routing();

@@ -14,6 +14,8 @@ pub(crate) struct SpareBuffers {
     buffers: Vec<Vec<u8>>,
     /// So many, from the first on, have not been used since the last [`SpareBuffers::free_unused`].
     unused: usize,
+    /// A large request has come since then. The input of a deep pipeline would never be used again.
+    wants_input: bool,
 }
 
 impl SpareBuffers {
@@ -26,7 +28,7 @@ impl SpareBuffers {
             self.keep(env, std::mem::take(&mut connection.output));
         }
         connection.flow.sent_bytes = 0;
-        if is_spare(&connection.input) {
+        if is_spare(&connection.input) && self.wants_input {
             self.keep(env, std::mem::take(&mut connection.input));
         }
     }
@@ -43,6 +45,7 @@ impl SpareBuffers {
     /// Moves the start of a large request to a buffer that has room for the `missing` bytes.
     #[cold]
     pub(crate) fn lend_input(&mut self, input: &mut Vec<u8>, missing: usize) {
+        self.wants_input = true;
         let bytes = input.len() + missing;
         if input.capacity() < bytes
             && let Some(mut buffer) = self.take(bytes + missing / 16)
@@ -55,7 +58,7 @@ impl SpareBuffers {
     /// Call once a second.
     pub(crate) fn free_unused(&mut self) {
         self.buffers.drain(..self.unused);
-        self.unused = self.buffers.len();
+        (self.unused, self.wants_input) = (self.buffers.len(), false);
     }
 
     #[cold]
