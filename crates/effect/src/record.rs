@@ -5,7 +5,7 @@ use std::sync::Arc;
 use stdx::Seq;
 
 /// Capacity that [`RecordBuilder::clear`] keeps, so that a rare giant write does not hold memory for ever.
-const RETAINED_BYTES_MAX: usize = 64 * 1024;
+const RETAINED_BYTES_MAX: usize = 4 * 1024;
 
 /// Effects of one atomic write in one partition, being built: encoded as they are emitted.
 #[derive(Clone, Debug, Default)]
