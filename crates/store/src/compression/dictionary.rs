@@ -20,7 +20,7 @@ pub enum Codec {
     /// For size.
     #[default]
     Zstd,
-    /// For speed. It takes a third of the time, and its values are two thirds larger.
+    /// For speed. It takes a third of the time, and its values are about half as large again.
     Lz4,
 }
 

@@ -1,6 +1,6 @@
 //! Which codec a cache uses.
 //!
-//! zstd holds more, so no key is evicted that would fit with it. But a cache that keeps evicting compresses every write
+//! zstd holds more, so it is used while that may save keys from eviction. But a cache that keeps evicting compresses every write
 //! for ever, and size costs it only its coldest keys. So it uses LZ4 for as long as it evicts quickly.
 
 use stdx::Mono;

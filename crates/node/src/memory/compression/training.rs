@@ -19,7 +19,7 @@ const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
 /// In a cache that evicts quickly, and so is never done with its writes, it doubles that rest too.
 const CACHE_REST_MAX: Duration = Duration::from_secs(4);
-/// Such a cache updates its values only to free former dictionaries, once those take this share of it, or these bytes.
+/// Such a cache updates its values only if that frees much, or former dictionaries take this share of it, or these bytes.
 const FORMER_SHARE: u64 = 64;
 const FORMER_BYTES_MAX: u64 = 8 << 20;
 /// What is copied under one lock, and most such steps of one draw.
@@ -124,6 +124,7 @@ impl Compression {
         let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
         let is_outdated = if evicts_quickly {
             survey.has_changed && former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE)
+                || survey.is_far_outdated && !work.update.is_unfinished()
         } else {
             survey.has_changed || survey.has_outdated && !work.update.is_unfinished()
         };
@@ -143,7 +144,7 @@ impl Compression {
         surveys.in_vain = if survey.has_changed { 0 } else { DOUBLINGS_MAX.min(surveys.in_vain + 1) };
         surveys.has_ended_once = true;
         surveys.is_queued &= is_only_first;
-        surveys.has_more = survey.has_trained && !evicts_quickly;
+        surveys.has_more = survey.has_trained && (survey.has_changed || !evicts_quickly);
         let rest = now.since(began) * REST_FACTOR;
         let rest = if evicts_quickly {
             (rest * (1 << surveys.in_vain)).min(CACHE_REST_MAX)
