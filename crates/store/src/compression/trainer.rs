@@ -25,7 +25,7 @@ const SPLIT_SHARE_MAX: f64 = 0.85;
 /// What a new dictionary, or a pass over all values, has to save.
 const GAIN_MIN: f64 = 0.04;
 /// See [`Survey::is_far_outdated`].
-const FAR_OUTDATED_SHARE: usize = 6;
+const FAR_OUTDATED_SHARE: usize = 10;
 /// Beyond its own memory, a dictionary also has to save this share of the store: it takes a pass over all of that.
 const STORE_GAIN_MIN: f64 = 0.01;
 
@@ -78,7 +78,7 @@ pub struct Survey {
     pub has_changed: bool,
     /// Many compressed values are larger than the current dictionaries would make them.
     pub has_outdated: bool,
-    /// They would make the store smaller by a sixth.
+    /// They would make the store smaller by a tenth.
     pub is_far_outdated: bool,
     /// Many plain values could be compressed.
     pub has_plain: bool,

@@ -46,8 +46,6 @@ pub struct Coldness {
     idle_seconds: VecDeque<u32>,
     /// It takes all.
     pub is_indifferent: bool,
-    /// It has passed over a value.
-    pub has_spared: bool,
 }
 
 impl Coldness {
@@ -147,7 +145,6 @@ impl Partition {
                 let Some(hash) = hash.filter(|hash| !database.is_hot(*hash)) else { return false };
                 let idle = record.access().idle_seconds(seconds_of(now));
                 coldness.note(idle);
-                coldness.has_spared |= idle < idle_min;
                 cold.extend((idle >= idle_min).then_some(hash));
                 idle >= idle_min
             });

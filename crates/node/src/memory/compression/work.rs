@@ -69,7 +69,7 @@ pub(super) struct Work {
 impl Work {
     /// Has the next lack of room look for cold values, unless it would anyway.
     pub(super) fn expect_plain_values(&mut self, partitions: u16) {
-        if !self.cooling.is_gaining() {
+        if !self.cooling.is_gaining() || self.coldness.is_indifferent && !self.is_eager {
             (self.rounds, self.coldness) = (0, Coldness::default());
             self.coldness.is_indifferent = self.is_eager;
             self.cooling.begin(partitions);
@@ -103,9 +103,8 @@ impl Work {
         match self {
             Work { is_on: false, .. } => Writes::Ignored,
             Work { is_eager: true, .. } => Writes::Compressed,
-            _ if self.cooling.is_gaining() || self.awaits_survey() && self.cooling.is_unfinished() => {
-                Writes::Plain
-            }
+            // No further round would find what is written during the last.
+            _ if !self.coldness.is_indifferent && self.cooling.is_unfinished() => Writes::Plain,
             Work { evicts: true, .. } => Writes::Queued,
             Work { evicts: false, .. } => Writes::Compressed,
         }
@@ -136,7 +135,7 @@ impl Compression {
         reducible.store(reducible.load(Relaxed).saturating_sub(freed), Relaxed);
 
         // Where the colder half frees nothing, the other may.
-        if !cooling.is_gaining() && std::mem::take(&mut coldness.has_spared) {
+        if !cooling.is_gaining() && !coldness.is_indifferent {
             work.rounds += 1;
             coldness.is_indifferent = work.rounds >= CHOOSY_ROUNDS || cooling.is_unfinished();
             cooling.begin(self.node.partition_locks().len());

@@ -263,7 +263,7 @@ fn values_are_written_plain_and_the_coldest_are_compressed_first() {
     let coldness = &mut Coldness::default();
     pass(|from| ours.partition.compress_cold(0, from, 10_000, coldness, later).next);
     assert_eq!(ours.plain_among(0..1_000).len(), 1_000);
-    assert!(coldness.has_spared && ours.plain_among(1_000..4_000).len() < 500);
+    assert!(ours.plain_among(1_000..4_000).len() < 500);
 
     ours.settle(0);
     ours.compressor.of(0).set_writes(Writes::Queued);
