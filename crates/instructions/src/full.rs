@@ -70,7 +70,9 @@ impl Cache {
         let mut nodes = Linked::with_limits(clock.clone(), nodes.into(), copies, limits);
         let client = nodes.workers[0].accept(String::new(), String::new(), 0).expect("there is room");
         let mut cache = Cache { clock, nodes, client, random: Random::seeded(1) };
-        for first in (0..KEYS / PIPELINE).rev().map(|batch| batch * PIPELINE) {
+        // The second round replaces what was compressed before the cache began to evict.
+        let round = (0..KEYS / PIPELINE).rev().map(|batch| batch * PIPELINE);
+        for first in round.clone().chain(round) {
             let mut requests = Vec::new();
             (first..first + PIPELINE).for_each(|number| encode_set(number, &mut requests));
             cache.send(&requests);
