@@ -24,6 +24,7 @@
 mod alias;
 mod encoding;
 mod form;
+mod large_value;
 mod relocation;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub(crate) use self::alias::Alias;
 pub(crate) use self::encoding::Encoding;
 use self::encoding::{ENCODING_MASK, LARGE, NOT_PLAIN};
 use self::form::{FAR, FAR_BYTES, Form, LONG, LONG_BYTES, NEAR_BYTES, NEAR_START};
+pub(crate) use self::large_value::LargeValue;
 pub(crate) use self::values::SpliceUndo;
 use crate::access::Access;
 use crate::defrag::{Mover, Relocate};
@@ -43,13 +45,10 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
-use std::sync::Arc;
 use stdx::Wall;
-use stdx::heap::{self, Buffer};
+use stdx::heap;
 use stdx::prefetch::prefetch_address;
 
-/// A shorter string is copied to a reply in less time than a system call of its own takes.
-const SHARED_BYTES_MIN: usize = 32 * 1024;
 /// Most bytes of a packed record's key and value together.
 pub(crate) const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key of a packed record.
@@ -125,48 +124,11 @@ pub(crate) struct Large<O> {
     pub(crate) expire_at: Option<Wall>,
 }
 
-/// What a large record holds. A packed collection may be in `Bytes`.
-#[derive(Debug)]
-pub(crate) enum LargeValue<O> {
-    Bytes(Buffer),
-    /// A string that a reply may refer to. A change copies it first if one does.
-    Shared(Arc<Buffer>),
-    Object(O),
-}
-
 const fn is_send<T: Send>() {}
 const _: () = is_send::<Large<Infallible>>();
 
 // SAFETY: a record owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
 unsafe impl<O: Payload + Send> Send for Record<O> {}
-
-impl<O> LargeValue<O> {
-    pub(crate) fn of_string(bytes: &[u8]) -> LargeValue<O> {
-        let buffer = Buffer::of(bytes);
-        if bytes.len() < SHARED_BYTES_MIN {
-            LargeValue::Bytes(buffer)
-        } else {
-            LargeValue::Shared(buffer.into())
-        }
-    }
-
-    #[inline]
-    fn buffer(&self) -> Option<&Buffer> {
-        match self {
-            LargeValue::Bytes(bytes) => Some(bytes),
-            LargeValue::Shared(bytes) => Some(bytes),
-            LargeValue::Object(_) => None,
-        }
-    }
-
-    fn buffer_mut(&mut self) -> Option<&mut Buffer> {
-        match self {
-            LargeValue::Bytes(bytes) => Some(bytes),
-            LargeValue::Shared(bytes) => Some(Arc::make_mut(bytes)),
-            LargeValue::Object(_) => None,
-        }
-    }
-}
 
 impl<O> Large<O> {
     /// The bytes of a string or of what is packed; others have none.
@@ -473,7 +435,7 @@ impl<O: Payload> Record<O> {
                     + match &large.value {
                         LargeValue::Bytes(bytes) => bytes.memory_bytes(),
                         LargeValue::Shared(bytes) => {
-                            allocation_bytes(size_of::<([usize; 2], Buffer)>()) + bytes.memory_bytes()
+                            allocation_bytes(size_of::<([usize; 2], heap::Buffer)>()) + bytes.memory_bytes()
                         }
                         LargeValue::Object(object) => object.memory_bytes(),
                     }

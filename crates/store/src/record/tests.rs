@@ -54,7 +54,7 @@ fn a_string_of_any_length_takes_a_few_bytes_more() {
         let expected = match len {
             ..255 => [8, 13],
             255..=4_080 => [10, 15],
-            4_081..super::SHARED_BYTES_MIN => [1 + size_of::<Large<Infallible>>(); 2],
+            4_081..large_value::SHARED_BYTES_MIN => [1 + size_of::<Large<Infallible>>(); 2],
             _ => [33 + size_of::<Large<Infallible>>(); 2],
         };
         assert_eq!([None, Some(Wall(2_000_000_000_000))].map(beyond), expected, "{len}");
@@ -85,8 +85,13 @@ fn every_encoding_is_read_back_from_both_layouts() {
     for &(encoding, kind) in others.iter().chain(collections.as_flattened()) {
         let packed = MemberRecord::packed(b"key", encoding, b"value", Some(Wall(5)), Access::new(0));
         assert_eq!(packed.plain().is_some(), matches!(encoding, Encoding::STRING | Encoding::RAW));
-        let large =
-            Record::large(b"key", encoding, LargeValue::Bytes(Buffer::of(b"value")), None, Access::new(0));
+        let large = Record::large(
+            b"key",
+            encoding,
+            LargeValue::Bytes(heap::Buffer::of(b"value")),
+            None,
+            Access::new(0),
+        );
         assert_eq!((large.plain(), large.expire_at()), (None, None));
         for (mut record, is_large) in [(packed, false), (large, true)] {
             record.set_attributes(&[1], 2, true);

@@ -16,7 +16,7 @@ mod reads;
 mod replica_reads;
 pub(crate) mod replies;
 
-use self::observation::{Ended, large_step};
+use self::observation::{Ended, large_step, observe_sizes};
 use self::reads::is_due;
 use self::replies::{Replies, publish};
 use crate::base::LookupCounts;
@@ -124,8 +124,16 @@ impl FastPath<'_> {
         if ran > 0 && !self.env.node.may_still_serve(self.env.now) {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
-        if replies.shared.is_some() {
-            self.keep_shared(connection, (batch, input, steps.start), base, &mut out, &mut replies);
+        if let Some(part) = &replies.shared {
+            observe_sizes(
+                self.env,
+                connection,
+                batch,
+                input,
+                steps.start,
+                out.len() - base + part.bytes.len(),
+            );
+            self.keep_shared(connection, &mut out, &mut replies);
         }
         if std::mem::take(&mut replies.ends_large) {
             large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);

@@ -18,6 +18,7 @@ use crate::shared::senders::KnownSender;
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::connection::{PendingReply, RepliesToCome};
+use crate::worker::env::Env;
 use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::batch::{BatchRunner, CommandResult};
 use crate::worker::peer::links::outbox::whole_bytes_max;
@@ -132,10 +133,7 @@ impl FastPath<'_> {
             reply_to,
             RepliesToCome::by_id(first.id),
         );
-        if self.peers.link(link_id).is_some_and(|link| link.shared.is_none()) {
-            // With its framing it goes in one frame.
-            runner.sharing.bytes_max = whole_bytes_max(self.env).saturating_sub(BULK_OVERHEAD_BYTES_MAX);
-        }
+        runner.sharing.bytes_max = self.peers.link(link_id).map_or(0, |it| shared_bytes_max(self.env, it));
         let mut known = None;
         let mut sender = None;
         for (request, location) in requests.iter().zip(locations) {
@@ -229,14 +227,10 @@ impl FastPath<'_> {
         let waits = |request: &SingleKeyRequest<'_>| link.waiting.has(frame::split_era(request.era).1);
         let first_waiting = if link.waiting.is_empty() { None } else { requests.iter().position(waits) };
         let requests = &requests[..first_waiting.unwrap_or(requests.len())];
-        let mut out = std::mem::take(&mut link.scratch);
-        let mut replies: SmallVec<[(usize, CommandResult); FRAMES_MAX]> = SmallVec::new();
+        let (mut out, mut replies) = (std::mem::take(&mut link.scratch), SmallVec::new());
         let mut shared = self.run_peer_batch(link_id, requests, locations, &mut out, &mut replies);
-        if let Some((end, _)) = replies.last_mut().filter(|(_, result)| shared.is_some() && result.waits)
-            && let Some(part) = shared.take()
-        {
-            *end += part.bytes.len();
-            part.copy_into(&mut out, 0);
+        if let Some(part) = shared.take_if(|_| replies.last().is_some_and(|(_, result)| result.waits)) {
+            copy_to_last_reply(part, &mut out, &mut replies);
         }
         if !replies.is_empty() && !self.env.node.may_still_serve(self.env.now) {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
@@ -261,11 +255,13 @@ impl FastPath<'_> {
                         link.note_unconfirmed(request.id, frame::split_era(request.era).1);
                     }
                 } else if let Some(part) = shared.take_if(|part| part.at < *end) {
-                    link.tell_cut(self.env);
-                    let head = frame::response_head(request.id, Status::Done, reply.len() + part.bytes.len());
-                    link.output.extend_from_slice(&head);
-                    link.shared = Some(SharedPart { at: link.output.len() + part.at - start, ..part });
-                    link.output.extend_from_slice(reply);
+                    respond_with(
+                        self.env,
+                        link,
+                        request.id,
+                        reply,
+                        SharedPart { at: part.at - start, ..part },
+                    );
                 } else if reply.len() > whole_bytes_max && *end == out.len() {
                     out.drain(..start);
                     long.push((request.id, std::mem::take(&mut out)));
@@ -348,6 +344,29 @@ impl FastPath<'_> {
             self.enforcer.warn_of_declined_copies(self.env, room);
         }
     }
+}
+
+/// The longest value that a response may refer to: with its framing it goes in one frame.
+#[inline]
+fn shared_bytes_max(env: &Env, link: &Link) -> usize {
+    if link.shared.is_some() { 0 } else { whole_bytes_max(env).saturating_sub(BULK_OVERHEAD_BYTES_MAX) }
+}
+
+#[cold]
+fn copy_to_last_reply(part: SharedPart, out: &mut Vec<u8>, replies: &mut [(usize, CommandResult)]) {
+    part.copy_into(out, 0);
+    if let Some((end, _)) = replies.last_mut() {
+        *end = out.len();
+    }
+}
+
+/// Puts a response on the link whose reply lacks this part.
+#[cold]
+fn respond_with(env: &Env, link: &mut Link, id: u64, reply: &[u8], part: SharedPart) {
+    link.tell_cut(env);
+    link.output.extend_from_slice(&frame::response_head(id, Status::Done, reply.len() + part.bytes.len()));
+    link.shared = Some(SharedPart { at: link.output.len() + part.at, ..part });
+    link.output.extend_from_slice(reply);
 }
 
 /// Whether the first of `requests` without a reply is ordered, and behind an unconfirmed one of its client.

@@ -4,8 +4,7 @@ use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
 use crate::worker::connection::{Connection, RepliesToCome};
 use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::batch::CommandResult;
-use crate::worker::fast_path::batch::observation::observe_sizes;
-use crate::worker::parse::{COMMANDS_MAX, ParsedBatch};
+use crate::worker::parse::COMMANDS_MAX;
 use stdx::SharedPart;
 
 /// The replies of a batch; most need only be counted.
@@ -85,18 +84,15 @@ impl Replies {
 }
 
 impl FastPath<'_> {
-    /// Gives the connection the shared value of a batch of one `step`. A reply that has to wait gets a copy.
+    /// Gives the connection the shared value of a batch of one step. A reply that has to wait gets a copy.
     #[cold]
     pub(super) fn keep_shared(
         &mut self,
         connection: &mut Connection,
-        (batch, input, step): (&ParsedBatch, &[u8], usize),
-        base: usize,
         out: &mut Vec<u8>,
         replies: &mut Replies,
     ) {
         let Some(part) = replies.shared.take() else { return };
-        observe_sizes(self.env, connection, batch, input, step, out.len() - base + part.bytes.len());
         if let Some(end) = replies.edges.last_mut() {
             *end += part.bytes.len();
             part.copy_into(out, 0);
