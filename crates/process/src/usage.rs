@@ -46,10 +46,11 @@ impl Allocator {
 pub fn resident_and_file_bytes() -> [u64; 2] {
     use std::os::unix::fs::FileExt;
     // A full node asks hundreds of times a second, and opening takes most of the time.
-    static STATM: std::sync::LazyLock<Option<std::fs::File>> =
-        std::sync::LazyLock::new(|| std::fs::File::open("/proc/self/statm").ok());
+    static STATM: std::sync::OnceLock<std::fs::File> = std::sync::OnceLock::new();
+    // Opening can fail for a while, such as when clients have taken all file descriptors.
+    let open = || std::fs::File::open("/proc/self/statm").ok().map(|file| STATM.get_or_init(|| file));
     let mut line = [0; 160];
-    let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
+    let len = STATM.get().or_else(open).and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
     let statm = String::from_utf8_lossy(&line[..len]);
     let pages =
         |field| statm.split_whitespace().nth(field).and_then(|pages| pages.parse().ok()).unwrap_or(0u64);
