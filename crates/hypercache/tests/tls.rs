@@ -155,6 +155,26 @@ fn half_closed(server: &Server) {
     assert!(replies.ends_with(&[&value[..], b"\r\n"].concat()), "{} bytes", replies.len());
 }
 
+/// Without TLS, all but the first of these replies would go from the store to the socket.
+#[test]
+#[ignore = "needs the program openssl"]
+fn repeated_reads_of_a_large_value_are_encrypted() {
+    for kind in LOOPS {
+        let server = Server::start("no", kind);
+        let mut client = server.connect(server.resp, false).expect("it listens");
+        let value: Vec<u8> = (0..300_000).map(|at| (at % 251) as u8).collect();
+        let mut check = |command: &[&[u8]], expected: &[u8]| {
+            let (mut request, mut reply) = (Vec::new(), vec![0; expected.len()]);
+            protocol::encode_command(&mut request, command);
+            client.write_all(&request).expect("the server reads");
+            client.read_exact(&mut reply).expect("a reply");
+            assert!(reply == expected, "{kind}");
+        };
+        check(&[b"SET", b"large", &value], b"+OK\r\n");
+        (0..3).for_each(|_| check(&[b"GET", b"large"], &[b"$300000\r\n", &value[..], b"\r\n"].concat()));
+    }
+}
+
 #[test]
 #[ignore = "needs the program openssl"]
 fn a_new_certificate_is_noticed() {

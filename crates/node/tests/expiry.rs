@@ -109,3 +109,30 @@ fn a_worker_that_is_behind_is_helped() {
         assert_eq!(keys_held(&mut other, key) == 0, is_helped);
     }
 }
+
+#[test]
+fn a_worker_at_rest_wakes_seldom_and_removes_a_key_on_time() {
+    /// Gives the worker only the turns that it asks for, and counts them.
+    fn turns_until(worker: &mut Worker, clock: &Clock, millis: u64) -> usize {
+        let (end, mut turns) = (clock.mono() + Duration::from_millis(START.0 + millis - clock.wall().0), 0);
+        while worker.next_tick() <= end {
+            clock.advance(worker.next_tick().since(clock.mono()).max(Duration::from_micros(100)));
+            worker.tick();
+            turns += 1;
+        }
+        clock.advance(end.since(clock.mono()));
+        turns
+    }
+    // The partitions are looked at twice a second anyway, so some of these fall between two looks.
+    for due in (5_000..5_500).step_by(100) {
+        let clock = Clock::manual(START);
+        let mut worker = single::single_node(clock.clone(), 1);
+        let key = worker.accept(String::new(), String::new(), 0).expect("there is room");
+        ask(&mut worker, key, &[words(0, START.0 + due), words(1, START.0 + 60_000)]);
+        turns_until(&mut worker, &clock, 2_000);
+        let turns = turns_until(&mut worker, &clock, 4_000);
+        assert!(turns <= 24, "{turns} turns in two seconds");
+        turns_until(&mut worker, &clock, due + 110);
+        assert_eq!(keys_held(&mut worker, key), 1, "due at {due} ms");
+    }
+}

@@ -50,3 +50,21 @@ pub(crate) fn many_at_once(server: &mut Server) {
     }
     still_serves(server);
 }
+
+/// Such a value is sent from the store, and a socket takes only a part of it at once.
+#[test]
+fn many_slow_readers_get_a_large_value_that_is_overwritten_meanwhile() {
+    on_each(2, Limits::default(), |server| {
+        let value_of = |round: u32| (0..400_000).map(|at| ((at + round) % 251) as u8).collect::<Vec<u8>>();
+        let mut writer = server.client();
+        let mut readers: Vec<_> = (0..100).map(|_| server.client()).collect();
+        writer.check(&[b"SET", b"large", &value_of(0)], b"+OK\r\n");
+        for round in 0..3 {
+            let reply = bulk(&value_of(round));
+            readers.iter_mut().for_each(|reader| reader.send(&[b"GET", b"large"]));
+            readers.iter_mut().for_each(|reader| reader.expect(&reply[..100]));
+            writer.check(&[b"SETRANGE", b"large", b"0", &value_of(round + 1)], b":400000\r\n");
+            readers.iter_mut().for_each(|reader| reader.expect(&reply[100..]));
+        }
+    });
+}
