@@ -5,6 +5,7 @@ use super::{Compression, LOCK_WAIT, Schedule};
 use crate::partition::{PartitionLocks, State};
 use parking_lot::MutexGuard;
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Random};
 use store::compression::{Codec, Sample, Samples, Writes};
@@ -86,6 +87,7 @@ impl Compression {
             schedule.stores.iter_mut().filter(|(_, work)| work.is_on && work.surveys.is_due(now))
         {
             work.surveys.is_queued = true;
+            self.is_running.store(true, Relaxed);
             due.push(*db);
         }
         drop(schedule);
