@@ -282,8 +282,12 @@ impl Usage {
         }
         let rest =
             self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
-        self.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
-        self.data.other_bytes.store(self.overhead_bytes.load(Relaxed) + self.bytes_beside_data(), Relaxed);
+        let transit = buffered.saturating_mul(COPIES);
+        self.estimate_overhead(now, rest, transit);
+        // New overhead counts only a second later. Without eviction, nothing gives back what is taken meanwhile.
+        let latest = if self.data.evicts.load(Relaxed) { 0 } else { rest.saturating_sub(transit) };
+        let overhead = self.overhead_bytes.load(Relaxed).max(latest);
+        self.data.other_bytes.store(overhead + self.bytes_beside_data(), Relaxed);
     }
 
     /// Grants the reservations that there is room for now.

@@ -89,7 +89,7 @@ impl Database {
         let is_hot = match values.hot.get(hash) {
             Some((_, counted)) if bytes <= counted => true,
             Some((before, _)) => values.hot.insert(hash, if is_part { reuse } else { before }, bytes),
-            None => values.hot.count_use(hash, reuse) && values.hot.insert(hash, reuse, bytes),
+            None => !is_urgent && values.hot.count_use(hash, reuse) && values.hot.insert(hash, reuse, bytes),
         };
         if is_hot {
             return;

@@ -177,9 +177,11 @@ impl Partition {
         })
     }
 
-    /// Decompresses a value that readers have found hot.
+    /// Decompresses a value that readers have found hot, unless the cold values have yet to make room for it.
     pub fn make_plain(&mut self, id: ValueId, reuse: Reuse) {
-        self.with_recoder(id.db, |database, recoder| database.make_plain(id.hash, reuse, recoder));
+        if !self.room.as_ref().is_some_and(|room| room.is_exceeded()) {
+            self.with_recoder(id.db, |database, recoder| database.make_plain(id.hash, reuse, recoder));
+        }
     }
 
     /// Compresses some values that are no longer hot. Returns the cost.

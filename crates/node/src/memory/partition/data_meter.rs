@@ -18,8 +18,9 @@ use store::eviction::{Policy, Scope};
 /// Shares of `maxmemory`: see [`DataMeter::excess_bytes_max`] and [`DataMeter::uncounted_bytes_max`].
 const EXCESS_SHARE: u64 = 4;
 const UNEVICTED_SHARE: u64 = 16;
-/// Writes that pass the check of the limit together seldom exceed it by this share.
-const EXCEEDED_SHARE: u64 = 64;
+/// Writes that pass the check of the limit together seldom exceed it by this share, or by the second while they evict.
+const EXCEEDED_SHARE: u64 = 256;
+const EVICTING_EXCEEDED_SHARE: u64 = 64;
 /// A script or MULTI may exceed any limit by so much.
 const OVERDRAFT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
@@ -97,7 +98,7 @@ pub(crate) struct DataMeter {
     /// `maxmemory`, and whether any policy evicts.
     pub(crate) limit: AtomicU64,
     pub(crate) evicts: AtomicBool,
-    /// What counted against the limit beside the data at the last survey.
+    /// The overhead, and what else counted against the limit beside the data, at the last survey.
     pub(crate) other_bytes: AtomicU64,
     /// About what the cold values that are still plain would free, if room were needed.
     pub(crate) reducible_bytes: CachePadded<AtomicU64>,
@@ -188,8 +189,8 @@ impl store::Room for DataMeter {
 
     fn is_exceeded(&self) -> bool {
         let limit = self.limit.load(Relaxed);
-        limit > 0
-            && self.bytes.load(Relaxed) + self.other_bytes.load(Relaxed) > limit + limit / EXCEEDED_SHARE
+        let margin = if self.evicts() { limit / EVICTING_EXCEEDED_SHARE } else { limit / EXCEEDED_SHARE };
+        limit > 0 && self.bytes.load(Relaxed) + self.other_bytes.load(Relaxed) > limit + margin
     }
 
     fn expect_enrolment(&self) {

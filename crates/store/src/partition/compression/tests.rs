@@ -249,6 +249,32 @@ fn only_values_in_frequent_use_are_plain_and_only_within_their_budget() {
 }
 
 #[test]
+fn no_value_becomes_plain_while_the_node_is_above_its_limit() {
+    struct Full(bool);
+    impl crate::Room for Full {
+        fn allows(&self, _: u64, _: u64) -> bool {
+            true
+        }
+
+        fn is_exceeded(&self) -> bool {
+            self.0
+        }
+    }
+    for (is_exceeded, plain) in [(false, vec![7, 9]), (true, vec![])] {
+        let mut ours = Compressing::new(48);
+        ours.compressor.of(0).set_hot_bytes_max(Reuse::Whole, 1_000);
+        ours.fill(0, 0..100, 0);
+        ours.partition.room = Some(Arc::new(Full(is_exceeded)));
+        for _ in 0..8 {
+            assert!(matches!(ours.entry(7).value(), ValueRef::String(it) if *it.bytes() == text(0, 7)));
+            ours.fill(0, 9..10, 0);
+        }
+        ours.do_pending();
+        assert_eq!(ours.plain_among(0..100), plain);
+    }
+}
+
+#[test]
 fn values_are_written_plain_and_the_coldest_are_compressed_first() {
     let mut ours = Compressing::new(48);
     ours.compressor.of(0).set_writes(Writes::Plain);
