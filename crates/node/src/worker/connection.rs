@@ -368,6 +368,11 @@ impl Connection {
                 reply.extend_from_slice(bytes);
                 self.slot_bytes += bytes.len();
             }
+            // The confirmation is a part of the reply to EXEC.
+            Some(Slot::Waiting | Slot::Deferred) => {
+                self.reply(bytes);
+                self.confirmation = Some(self.next_slot() - 1);
+            }
             _ => self.output.extend_from_slice(bytes),
         }
     }

@@ -48,6 +48,28 @@ fn writes_keep_their_shortcuts_until_a_subscriber_of_their_events_is_confirmed()
 }
 
 #[test]
+fn a_subscription_in_multi_is_confirmed_once_the_other_nodes_raise_its_events() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let [writer, local, listener] = [0, 1, 1].map(|node| cluster.connect(node));
+    cluster.check(writer, "CONFIG SET notify-keyspace-events EA", "OK");
+    cluster.run(Duration::from_millis(1_100));
+    for command in ["HELLO 3", "MULTI", "PSUBSCRIBE *"] {
+        cluster.call(listener, command);
+    }
+    cluster.net.stall(1, 0, true);
+    cluster.send(listener, "EXEC");
+    cluster.run(Duration::from_millis(30));
+    ["PUBLISH early 1", "PUBLISH early 2"].into_iter().for_each(|command| cluster.send(local, command));
+    assert!(heard(&mut cluster, listener).is_empty(), "neither the reply nor a message before it");
+    cluster.net.stall(1, 0, false);
+    assert!(text(&cluster.wait(listener)).contains("psubscribe"));
+    let key = cluster.key_on(0, "k");
+    cluster.check(writer, &format!("SET {key} v"), "OK");
+    let heard = heard(&mut cluster, listener);
+    assert_eq!(heard, [message("early", "1"), message("early", "2"), message("set", &key)]);
+}
+
+#[test]
 fn a_subscriber_on_any_node_gets_events_of_every_key() {
     for seed in 0..4 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });

@@ -16,7 +16,7 @@ use crate::worker::route::notes::pass_notes;
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use protocol::{Reply, Version};
-use stdx::Mono;
+use stdx::{Mono, NodeId};
 
 /// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
 pub(crate) fn finish_exec(
@@ -66,7 +66,12 @@ fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version:
                 let then = AfterQuery::Rerun { conn_id: connection, command, argv, reply_to };
                 return worker.queues.fan_outs.push(FanOut::of_question(&worker.env, query, then));
             }
-
+            if command.has(Properties::CONFIRMS_SUBSCRIPTION)
+                && let told = worker.sender().send_subscription_changes()
+                && !told.is_empty()
+            {
+                return await_receipt(worker, plan, reply_to, version, told, reply);
+            }
             plan.rest.push(reply);
             continue;
         }
@@ -107,6 +112,24 @@ fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version:
     let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
     let part = worker.env.reply_to(Owner::FanOut(op), 0);
     worker.transaction_runner().end_pause(transaction, part);
+}
+
+/// As outside MULTI, the `reply` to a change of subscriptions waits until the `told` nodes know of it.
+fn await_receipt(
+    worker: &mut Worker,
+    mut plan: ExecPlan,
+    exec: ReplyTo,
+    version: Version,
+    told: Vec<NodeId>,
+    reply: Vec<u8>,
+) {
+    plan.running = None;
+    if let Some(connection) = worker.clients.get_mut(plan.connection) {
+        connection.confirmation = Some(exec.slot);
+    }
+    let op = worker.fan_outs.begin(exec, version, Then::Exec(plan), 1);
+    let part = (worker.env.reply_to(Owner::FanOut(op), 0), Delivery::Bytes(reply));
+    worker.queues.fan_outs.push(FanOut::of_receipt(&worker.env, told, AfterQuery::Deliver(vec![part])));
 }
 
 /// Reports a command as those with keys are. `reply` is empty if it is still to come.
