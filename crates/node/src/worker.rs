@@ -124,8 +124,9 @@ struct Timers {
     /// Whether the node was at rest at the last tick, and when the partitions are looked at all the same.
     is_at_rest: bool,
     survey_at: Mono,
-    /// Whether clients were blocked on this worker's partitions at the last look.
-    has_blocked: bool,
+    /// Whether the last sweep of the clients that are blocked on this worker's partitions has left work.
+    needs_sweep: bool,
+    sweep_all_at: Mono,
 }
 
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
@@ -332,7 +333,7 @@ impl Worker {
             self.retry_waiting();
         }
         if self.env.now >= self.timers.timeout_at {
-            let rests = self.timers.is_at_rest && !self.timers.has_blocked;
+            let rests = self.timers.is_at_rest && !self.timers.needs_sweep;
             self.timers.timeout_at = self.env.now + if rests { REST_TIMEOUT_PERIOD } else { TIMEOUT_PERIOD };
             self.maintain(is_surveying);
         }
@@ -421,8 +422,12 @@ impl Worker {
         self.sender().send_missed_channels();
         self.sender().time_out_renames();
         self.sender().send_subscriptions();
-        if is_surveying || self.timers.has_blocked {
-            self.timers.has_blocked = self.local().sweep_blocked();
+        if is_surveying || self.timers.needs_sweep {
+            let is_thorough = self.env.now >= self.timers.sweep_all_at;
+            if is_thorough {
+                self.timers.sweep_all_at = self.env.now + IDLE_PERIOD;
+            }
+            self.timers.needs_sweep = self.local().sweep_blocked(is_thorough);
         }
         self.cron.begin_expiry(&self.env, is_surveying);
         self.clients.refresh_records(&self.env);

@@ -13,8 +13,8 @@
 //! wakes another mover, it waits for the first one's cancel, which follows the whole chain.
 //!
 //! The periodic sweep also notices what no write announces: a lease that has run out, or an entry that has
-//! become claimable. The queues are under the partition's lock and do not migrate: when this node stops being
-//! primary, all clients are woken and look for the new one.
+//! become claimable. It looks at other queues only once a second. The queues are under the partition's lock and do
+//! not migrate: when this node stops being primary, all clients are woken and look for the new one.
 
 mod poll;
 mod queue;
@@ -268,9 +268,10 @@ impl BlockedClients {
         }
     }
 
-    fn places(&self) -> Vec<Place> {
+    fn places(&self, is_wanted: impl Fn(&Queue) -> bool) -> Vec<Place> {
+        let wanted = self.queues.iter().filter(|(_, queue)| is_wanted(queue));
         // Sorted, so that a simulated run repeats.
-        let mut places: Vec<Place> = self.queues.keys().copied().collect();
+        let mut places: Vec<Place> = wanted.map(|(place, _)| *place).collect();
         places.sort_unstable();
         places
     }
@@ -387,24 +388,28 @@ impl State {
         woken: &mut Vec<Wake>,
     ) {
         let is_lost = |it: &Client| (it.reply_to.worker, it.reply_to.owner) == (worker, Owner::Link(link));
-        for place in self.blocked.places() {
+        for place in self.blocked.places(|_| true) {
             self.blocked.change(place, |queue| queue.remove_all(is_lost, woken));
             self.wake_blocked_on(place, now, woken);
         }
     }
 
-    /// Ends old reservations, and wakes clients for whatever they could find.
-    pub(crate) fn sweep_blocked(&mut self, now: Wall, woken: &mut Vec<Wake>) {
+    /// Ends old reservations, and wakes clients for whatever they could find. Unless it `is_thorough`, it leaves out those
+    /// that only a write can wake. Returns whether the next sweep has work too.
+    pub(crate) fn sweep_blocked(&mut self, now: Wall, is_thorough: bool, woken: &mut Vec<Wake>) -> bool {
         self.blocked.chains.iter_mut().for_each(|chain| chain.sweeps += 1);
         self.blocked.end_chains(|chain| chain.sweeps > SWEEPS_MAX, woken);
         self.blocked.attempts.retain(|(id, ..)| self.branches.has(*id));
-        for place in self.blocked.places() {
+        let places = self.blocked.places(|queue| is_thorough || queue.needs_sweep());
+        for place in places.iter().copied() {
             // The woken clients of a locked key may be waiting for the lock.
             if !self.branches.locks.is_locked(place.0, place.1) {
                 self.blocked.change(place, |queue| queue.expire(woken));
             }
             self.wake_blocked_on(place, now, woken);
         }
+        let mut swept = places.iter().filter_map(|place| self.blocked.queues.get(place));
+        !self.blocked.chains.is_empty() || swept.any(Queue::needs_sweep)
     }
 
     /// Dequeues all clients.

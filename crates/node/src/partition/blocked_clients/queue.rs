@@ -47,6 +47,8 @@ pub(super) struct Queue {
     clients: VecDeque<Box<Client>>,
     /// Every client so far has waited to pop elements.
     has_only_takers: bool,
+    /// Some client so far has waited for what no write announces.
+    is_timed: bool,
     /// How many of them have a reservation, and how many an exclusive one.
     reserved: usize,
     exclusive: usize,
@@ -68,6 +70,7 @@ impl Queue {
             key: key.to_vec(),
             clients: VecDeque::new(),
             has_only_takers: true,
+            is_timed: false,
             reserved: 0,
             exclusive: 0,
             held_workers: SmallVec::new(),
@@ -90,6 +93,11 @@ impl Queue {
         self.reserved > 0
     }
 
+    /// Whether a sweep can change anything, short of a fault.
+    pub(super) fn needs_sweep(&self) -> bool {
+        self.is_timed || self.is_reserved() || self.held_pushes > 0
+    }
+
     /// Whether a reservation was made at or before this time.
     pub(super) fn is_reserved_since(&self, time: Wall) -> bool {
         self.clients.iter().filter_map(|client| client.reservation).any(|it| it.made_at <= time)
@@ -101,6 +109,7 @@ impl Queue {
         let mut as_old = self.clients.range(..at).rev().take_while(|other| other.since == client.since);
         if !as_old.any(|other| other.reply_to == client.reply_to) {
             self.has_only_takers &= client.take.is_some();
+            self.is_timed |= client.group.is_some() || client.wants_token.is_some();
             self.clients.insert(at, Box::new(client));
         }
     }

@@ -83,7 +83,7 @@ impl Fixture {
     }
 
     fn sweeps(&mut self, count: usize) -> Vec<u64> {
-        self.woken_by(|state, woken| (0..count).for_each(|_| state.sweep_blocked(NOW, woken)))
+        self.woken_by(|state, woken| (0..count).for_each(|_| _ = state.sweep_blocked(NOW, false, woken)))
     }
 
     fn holds(&mut self, client: &Client, mode: Mode) -> bool {
@@ -106,6 +106,15 @@ fn clients_that_pop_are_woken_and_served_in_order() {
     assert!(!it.holds(&second, Mode::Exclusive) && it.holds(&third, Mode::Exclusive));
     assert_eq!(it.woken_by(|state, woken| state.wake_all_blocked(woken)), [4]);
     assert!(it.state.blocked.is_empty() && !it.state.blocked.has_reservations());
+}
+
+#[test]
+fn clients_that_only_a_write_can_wake_need_no_sweep() {
+    let mut it = Fixture::new([taker(1), reader(2)]);
+    let needs_sweep = |it: &mut Fixture| it.state.sweep_blocked(NOW, true, &mut Vec::new());
+    assert!(!needs_sweep(&mut it));
+    assert_eq!(it.put(&[b"a"]), [1, 2]);
+    assert!(needs_sweep(&mut it), "a reservation can run out");
 }
 
 #[test]

@@ -83,22 +83,22 @@ impl LocalRunner<'_> {
     }
 
     /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
-    /// Returns whether any are still blocked.
-    pub(crate) fn sweep_blocked(&mut self) -> bool {
+    /// Returns whether the next sweep has work too.
+    pub(crate) fn sweep_blocked(&mut self, is_thorough: bool) -> bool {
         if !self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
             return false;
         }
         let me = self.env.index;
         let workers = self.env.node.config.workers;
         let mut woken = Vec::new();
-        let mut any = false;
+        let (mut any, mut has_work) = (false, false);
         for handle in self.env.partition_locks.iter().skip(me).step_by(workers) {
             let Some(mut state) = handle.state.try_lock() else {
-                any = true;
+                (any, has_work) = (true, true);
                 continue;
             };
             if !state.blocked.is_empty() {
-                state.sweep_blocked(self.env.wall, &mut woken);
+                has_work |= state.sweep_blocked(self.env.wall, is_thorough, &mut woken);
                 any |= !state.blocked.is_empty();
             }
         }
@@ -106,7 +106,7 @@ impl LocalRunner<'_> {
             self.env.shared.clients.has_blocked.store(false, Ordering::Relaxed);
         }
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
-        any
+        has_work
     }
 }
 
