@@ -26,8 +26,9 @@ use super::set_aside::SetAside;
 use super::state::PartitionState;
 use config::Directives;
 
-/// How often to check whether a save is due.
+/// How often to check whether a save is due, and the same on a node at rest.
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
+const REST_PERIOD: Duration = Duration::from_millis(500);
 /// How long a save waits for a partition that is being synced from its primary.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between tries on such a partition, and after a save that failed.
@@ -278,7 +279,8 @@ impl Saver {
             let is_awaited = self.destination.is_awaited(self);
             let mut desk = self.desk.lock();
             if !desk.requested && !desk.stopping && !is_awaited {
-                self.wait(&mut desk, LOOK_PERIOD);
+                let is_at_rest = self.shared.is_at_rest(self.now());
+                self.wait(&mut desk, if is_at_rest { REST_PERIOD } else { LOOK_PERIOD });
             }
             if desk.stopping {
                 let tell = desk.tell.take();

@@ -400,7 +400,9 @@ impl Worker {
     /// Twenty times a second.
     fn maintain(&mut self, is_surveying: bool) {
         self.env.note_outage();
-        self.env.refresh_limits();
+        if is_surveying {
+            self.env.refresh_limits();
+        }
         self.peers.send_settings(&self.env, &mut self.queues);
         self.peers.send_to_primaries(&mut self.queues, true);
         self.env.memory.eviction.digest();

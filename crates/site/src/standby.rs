@@ -54,6 +54,8 @@ use std::time::Duration;
 /// The time between ticks while a role changes or a link runs, and otherwise.
 const BUSY_PERIOD: Duration = Duration::from_millis(10);
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
+/// On a node without requests, in a cluster that knows no other site.
+const REST_PERIOD: Duration = Duration::from_millis(500);
 
 /// A connection that never blocks. Both directions answer `WouldBlock`, also until it is established.
 pub trait Socket: Read + Write {}
@@ -132,6 +134,8 @@ impl Standby {
             Duration::ZERO
         } else if link.0.is_some() || is_starting || site.is_promoting || site.switch.is_some() {
             BUSY_PERIOD
+        } else if site.source.is_none() && site.peers.is_empty() && context.shared.is_at_rest(context.now()) {
+            REST_PERIOD
         } else {
             IDLE_PERIOD
         }

@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PERIOD: Duration = Duration::from_millis(250);
+const PERIOD_WITHOUT_SCHEDULE: Duration = Duration::from_secs(1);
 
 /// Takes the backups whenever that is this node's job. Returns when the node stops.
 pub fn run(node: &LocalNode) {
     let mut schedule = Schedule::default();
     while !node.is_stopping() {
-        std::thread::sleep(PERIOD);
+        let has_schedule = !node.directives.backup_schedule().is_empty();
+        std::thread::sleep(if has_schedule { PERIOD } else { PERIOD_WITHOUT_SCHEDULE });
         let mut driver = Driver { node, location: None };
         let mut next = with_view(node, |view| schedule.tick(view));
         while let Some(action) = next {
