@@ -167,6 +167,12 @@ pub(crate) struct LockTable {
 }
 
 impl LockTable {
+    /// Frees its spare capacity.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.holders.shrink_to_fit();
+        self.owners.shrink_to_fit();
+    }
+
     /// Locks that are held.
     pub(crate) fn len(&self) -> usize {
         self.holders.len()

@@ -46,7 +46,10 @@ impl TransactionRunner<'_> {
             };
             self.transactions.sweep(self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
+                // One command on all partitions would otherwise cost a full cache half a megabyte for good.
                 state.branches.outcomes.shrink_to_fit();
+                state.branches.open.shrink_to_fit();
+                state.branches.locks.shrink_to_fit();
                 shared.transactions.note_idle(id);
             }
         }
