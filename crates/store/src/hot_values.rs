@@ -4,6 +4,7 @@
 //! several times before another takes its counter. So it goes by the order of uses, whatever their rate.
 
 use crate::compression::{Reuse, StoreCompressor, ValueId};
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,29 +14,34 @@ use stdx::PartitionId;
 const HOT_COUNT: u16 = 4;
 /// There is a counter for about so many keys, within these bounds.
 const KEYS_PER_COUNTER: u64 = 8;
-const COUNTERS_MIN: u64 = 16;
+const COUNTERS_MIN: usize = 8;
 const COUNTERS_MAX: u64 = 4_096;
 /// The bits of a counter that count. The others are from the key's hash.
 const COUNT_MASK: u16 = 7;
 /// A hot value is counted with this share more than it has, so that it can grow without a new count.
 const GROWTH_SHARE: usize = 16;
 
-/// Keys are known by their hashes.
+/// Keys are known by their hashes. Every table has one of these, so it is small while that is.
 pub(crate) struct HotValues {
     store: Arc<StoreCompressor>,
     partition: PartitionId,
     /// A power of two.
-    counters: Box<[Cell<u16>]>,
-    /// The plain ones with their memory. Some may have been removed since.
-    plain: BTreeMap<u64, (Reuse, u32)>,
-    /// The hand of a clock over those.
+    counters: SmallVec<[Cell<u16>; COUNTERS_MIN]>,
+    plain: Option<Box<PlainValues>>,
+}
+
+#[derive(Default)]
+struct PlainValues {
+    /// With their memory. Some may have been removed since.
+    by_hash: BTreeMap<u64, (Reuse, u32)>,
+    /// The hand of a clock over them.
     hand: u64,
 }
 
 impl HotValues {
     pub(crate) fn new(store: &Arc<StoreCompressor>, partition: PartitionId) -> HotValues {
-        let counters = vec![Cell::new(0); COUNTERS_MIN as usize].into();
-        HotValues { store: Arc::clone(store), partition, counters, plain: BTreeMap::new(), hand: 0 }
+        let counters = SmallVec::from_buf(Default::default());
+        HotValues { store: Arc::clone(store), partition, counters, plain: None }
     }
 
     /// Lets the counters grow with the database.
@@ -72,12 +78,12 @@ impl HotValues {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.plain.len()
+        self.plain.as_ref().map_or(0, |plain| plain.by_hash.len())
     }
 
     /// Why a value is among the plain ones, and how large it may be.
     pub(crate) fn get(&self, hash: u64) -> Option<(Reuse, usize)> {
-        self.plain.get(&hash).map(|(reuse, bytes)| (*reuse, *bytes as usize))
+        self.plain.as_ref()?.by_hash.get(&hash).map(|(reuse, bytes)| (*reuse, *bytes as usize))
     }
 
     /// Counts a value among the plain ones; false if there is no room.
@@ -86,22 +92,24 @@ impl HotValues {
         let has_room = self.has_room(reuse, bytes);
         if has_room {
             let bytes = with_growth(reuse, bytes);
-            self.plain.insert(hash, (reuse, bytes));
+            self.plain.get_or_insert_default().by_hash.insert(hash, (reuse, bytes));
             self.store.count_hot(reuse, bytes.into());
         }
         has_room
     }
 
     pub(crate) fn remove(&mut self, hash: u64) {
-        if let Some((reuse, bytes)) = self.plain.remove(&hash) {
+        if let Some((reuse, bytes)) = self.plain.as_mut().and_then(|plain| plain.by_hash.remove(&hash)) {
+            self.plain.take_if(|plain| plain.by_hash.is_empty());
             self.store.count_hot(reuse, u64::from(bytes).wrapping_neg());
         }
     }
 
     /// Each of the plain ones in turn.
     pub(crate) fn advance(&mut self) -> Option<(u64, Reuse)> {
-        let (&hash, &(reuse, _)) = self.plain.range(self.hand..).chain(&self.plain).next()?;
-        self.hand = hash.wrapping_add(1);
+        let PlainValues { by_hash, hand } = self.plain.as_deref_mut()?;
+        let (&hash, &(reuse, _)) = by_hash.range(*hand..).chain(&*by_hash).next()?;
+        *hand = hash.wrapping_add(1);
         Some((hash, reuse))
     }
 
@@ -116,7 +124,7 @@ fn with_growth(reuse: Reuse, bytes: usize) -> u32 {
 
 impl Drop for HotValues {
     fn drop(&mut self) {
-        for (reuse, bytes) in self.plain.values() {
+        for (reuse, bytes) in self.plain.iter().flat_map(|plain| plain.by_hash.values()) {
             self.store.count_hot(*reuse, u64::from(*bytes).wrapping_neg());
         }
     }

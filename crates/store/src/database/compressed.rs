@@ -12,6 +12,7 @@ use crate::key_record::KeyRecord;
 use crate::locator::Locator;
 use crate::plain_record::rebuilt;
 use elsa::FrozenVec;
+use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stdx::PartitionId;
@@ -23,15 +24,21 @@ const PART_BYTES_MIN: usize = 2 * 1024;
 /// What a database has from its first compressed, queued or hot value on.
 pub(super) struct CompressedValues {
     /// By number, with the count of its values. `None` is compression without a dictionary.
-    dictionaries: Vec<(Option<Arc<Dictionary>>, u64)>,
+    dictionaries: SmallVec<[(Option<Arc<Dictionary>>, u64); 1]>,
     pub(super) totals: CompressedTotals,
     pub(super) hot: HotValues,
-    /// The values of which a part was written last, the oldest first, by hash and size; and the sum of the sizes.
-    pub(super) written: VecDeque<(u64, u32)>,
-    pub(super) written_bytes: u64,
+    pub(super) queue: Option<Box<WrittenValues>>,
     is_forced: bool,
     /// Plain copies of the collections that readers have borrowed.
     lent: FrozenVec<Box<KeyRecord>>,
+}
+
+/// The values of which a part was written last.
+#[derive(Default)]
+pub(super) struct WrittenValues {
+    /// By hash and size, the oldest first.
+    pub(super) values: VecDeque<(u64, u32)>,
+    pub(super) bytes: u64,
 }
 
 impl std::fmt::Debug for CompressedValues {
@@ -43,11 +50,10 @@ impl std::fmt::Debug for CompressedValues {
 impl CompressedValues {
     pub(super) fn new(store: &Arc<StoreCompressor>, partition: PartitionId) -> Box<CompressedValues> {
         Box::new(CompressedValues {
-            dictionaries: Vec::new(),
+            dictionaries: SmallVec::new(),
             totals: CompressedTotals::default(),
             hot: HotValues::new(store, partition),
-            written: VecDeque::new(),
-            written_bytes: 0,
+            queue: None,
             is_forced: store.is_forced(),
             lent: FrozenVec::new(),
         })

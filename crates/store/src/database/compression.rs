@@ -104,12 +104,14 @@ impl Database {
             return;
         }
 
-        values.written.push_back((hash, bytes as u32));
-        values.written_bytes += bytes as u64;
-        while let Some(values) = self.compressed.as_mut().filter(|it| it.written_bytes > queued_bytes_max)
-            && let Some((oldest, bytes)) = values.written.pop_front()
+        let queue = values.queue.get_or_insert_default();
+        queue.values.push_back((hash, bytes as u32));
+        queue.bytes += bytes as u64;
+        while let Some(queue) = self.compressed.as_mut().and_then(|it| it.queue.as_mut())
+            && queue.bytes > queued_bytes_max
+            && let Some((oldest, bytes)) = queue.values.pop_front()
         {
-            values.written_bytes -= u64::from(bytes);
+            queue.bytes -= u64::from(bytes);
             self.cool(oldest, recoder);
         }
     }
@@ -223,6 +225,16 @@ impl Database {
         if let Some(hot) = self.hot() {
             *hot = HotValues::new(recoder.store, recoder.partition);
         }
+    }
+
+    /// Frees the plain copies, and all else once the table has no compressed, hot or queued value.
+    pub(crate) fn tidy_compression(&mut self) {
+        self.free_lent(None);
+        let is_empty = self.table.len() == 0;
+        self.compressed.take_if(|it| {
+            it.queue.take_if(|queue| queue.values.is_empty());
+            is_empty || it.totals.keys == 0 && it.hot.len() == 0 && it.queue.is_none()
+        });
     }
 
     /// Frees what only a store that compresses needs. Values that were hot or queued stay plain.

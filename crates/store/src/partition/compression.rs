@@ -110,7 +110,7 @@ impl Partition {
             let store = attachment.compressor.of(db);
             attachment.families.take_if(|(of, families)| *of == db && !store.is_current(families));
             if store.is_on() {
-                database.free_lent(None);
+                database.tidy_compression();
             } else {
                 database.end_compression();
             }
