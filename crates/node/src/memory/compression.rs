@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stdx::{Mono, PartitionId};
-use store::compression::{CompressedTotals, Compressor, Trainer};
+use store::compression::{CompressedTotals, Compressor};
 
 /// The bytes that one step compresses, in about 0.25 ms, and the pause after a step.
 const STEP_COST: usize = 48 * 1024;
@@ -53,7 +53,7 @@ pub(crate) struct Compression {
     /// Locked before any partition.
     schedule: Mutex<Schedule>,
     /// Locked during a survey, and before `schedule`.
-    trainers: Mutex<BTreeMap<u8, Trainer>>,
+    surveying: Mutex<()>,
     rules: Mutex<review::Rules>,
     /// A limit or rule has changed since the last review.
     is_outdated: AtomicBool,
@@ -100,7 +100,7 @@ impl Compression {
             store_limits: Arc::clone(store_limits),
             compressor: Arc::clone(&usage.compressor),
             schedule: Mutex::default(),
-            trainers: Mutex::default(),
+            surveying: Mutex::default(),
             rules: Mutex::default(),
             is_outdated: true.into(),
             is_running: false.into(),
@@ -283,9 +283,7 @@ impl Compression {
             let untrained = schedule.stores.iter().filter(|(db, work)| is_meant(db) && work.awaits_survey());
             let untrained: Vec<u8> = untrained.map(|(db, _)| *db).collect();
             if !untrained.is_empty() {
-                MutexGuard::unlocked(&mut schedule, || {
-                    untrained.into_iter().for_each(|db| self.await_first_survey(db));
-                });
+                MutexGuard::unlocked(&mut schedule, || self.await_first_surveys(&untrained));
             }
         }
 

@@ -156,6 +156,16 @@ pub struct Compressor {
     pending: Arc<Pending>,
     pub(super) dictionaries: Arc<DictionaryTotals>,
     pub(super) sample_bytes: AtomicU64,
+    swaps: Mutex<Swaps>,
+}
+
+/// Swaps of databases.
+#[derive(Debug, Default)]
+struct Swaps {
+    /// The most that a partition has made.
+    count: u64,
+    /// Since [`Compressor::take_swaps`].
+    latest: Vec<(u8, u8)>,
 }
 
 impl Default for Compressor {
@@ -165,6 +175,7 @@ impl Default for Compressor {
             pending: Arc::default(),
             dictionaries: Arc::default(),
             sample_bytes: 0.into(),
+            swaps: Mutex::default(),
         }
     }
 }
@@ -186,6 +197,29 @@ impl Compressor {
                 pending: Arc::clone(&self.pending),
             })
         })
+    }
+
+    /// Where a partition begins to count its swaps.
+    pub(crate) fn swap_count(&self) -> u64 {
+        self.swaps.lock().count
+    }
+
+    /// A partition has made its swap with this number. All make the same ones, and the first takes the dictionaries along.
+    pub(crate) fn follow_swap(&self, number: u64, db: u8, other: u8) {
+        let mut swaps = self.swaps.lock();
+        if number > swaps.count {
+            swaps.count = number;
+            swaps.latest.push((db, other));
+            let (first, second) = (self.of(db), self.of(other));
+            let (of_first, of_second) = (first.families(), second.families());
+            first.change_families(|_| Some(Families::clone(&of_second)));
+            second.change_families(|_| Some(Families::clone(&of_first)));
+        }
+    }
+
+    /// The databases that have exchanged their dictionaries since the last call, in order.
+    pub fn take_swaps(&self) -> Vec<(u8, u8)> {
+        std::mem::take(&mut self.swaps.lock().latest)
     }
 
     /// What the partitions have left to the node.

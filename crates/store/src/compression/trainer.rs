@@ -17,7 +17,8 @@ const SURVEYED_VALUES: usize = 1_024;
 const SURVEYED_BYTES: usize = 2 << 20;
 /// Most dictionaries of a store.
 const FAMILIES_MAX: usize = 16;
-/// A family is tried if it has so many plain bytes, and this share of the store's memory.
+/// A family is tried if it takes so many bytes, and this share of the store's memory. The smallest dictionary has half
+/// as many.
 const FAMILY_BYTES_MIN: f64 = 128.0 * 1024.0;
 const FAMILY_SHARE_MIN: f64 = 0.03;
 /// A new family that would take more of those that it comes from is served as well by their dictionaries.
@@ -163,9 +164,7 @@ impl Trainer {
             families.dictionaries.extend(trained.map(|dictionary| (id, Arc::new(dictionary))));
         }
 
-        store.change_families(|now| {
-            (has_changed && now.generation == families.generation).then_some(families)
-        });
+        store.change_families(|now| (has_changed && now.version == families.version).then_some(families));
         Survey { has_trained: due.is_some(), has_changed, ..found }
     }
 
@@ -180,9 +179,9 @@ impl Trainer {
         let bytes_of = |id: &u64| estimates[id].stored_bytes;
 
         let due = estimates.iter().filter(|(id, it)| {
-            let is_large = it.plain_bytes >= bytes_min
-                && it.stored_bytes >= it.store_bytes * FAMILY_SHARE_MIN
-                && it.samples > 1;
+            let bytes = if families.dictionaries.contains_key(id) { it.plain_bytes } else { it.stored_bytes };
+            let is_large =
+                bytes >= bytes_min && it.stored_bytes >= it.store_bytes * FAMILY_SHARE_MIN && it.samples > 1;
             let may_split = families.dictionaries.len() + 1 < FAMILIES_MAX
                 && it.stored_bytes <= it.sources.iter().map(bytes_of).sum::<f64>() * SPLIT_SHARE_MAX;
             is_large

@@ -27,6 +27,7 @@ pub(super) struct Attachment {
     partition: PartitionId,
     /// The families of the database that it has compressed for last, so that a write takes no lock.
     families: Option<(u8, Arc<Families>)>,
+    swap_count: u64,
 }
 
 /// How far a walk over a database has come.
@@ -89,8 +90,10 @@ impl Partition {
     /// Attaches the partition with this id to its node's compressor, or detaches it. Compressed values stay readable.
     pub fn set_compressor(&mut self, compressor: Option<&Arc<Compressor>>, partition: PartitionId) {
         if self.compression.is_some() != compressor.is_some() {
-            self.compression = compressor
-                .map(|it| Box::new(Attachment { compressor: Arc::clone(it), partition, families: None }));
+            self.compression = compressor.cloned().map(|compressor| {
+                let swap_count = compressor.swap_count();
+                Box::new(Attachment { compressor, partition, families: None, swap_count })
+            });
             for db in self.used_databases() {
                 self.databases.get_mut(db).into_iter().for_each(Database::end_compression);
             }
@@ -242,10 +245,13 @@ impl Partition {
         }
     }
 
-    /// After the database with this number has come from another.
-    pub(super) fn adopt_compressed(&mut self, db: u8) {
-        self.compression.iter().for_each(|attachment| attachment.compressor.pending().note_use());
-        self.with_recoder(db, Database::change_store);
+    /// After two databases have exchanged their numbers.
+    pub(super) fn swap_compressed(&mut self, db: u8, other: u8) {
+        if let Some(attachment) = &mut self.compression {
+            attachment.swap_count += 1;
+            attachment.compressor.follow_swap(attachment.swap_count, db, other);
+        }
+        [db, other].into_iter().for_each(|db| self.with_recoder(db, Database::change_store));
     }
 
     /// Dictionaries hold pieces of values, so they go with a flush.

@@ -37,11 +37,11 @@ impl Partition {
         for (db, database) in moved {
             if let Some(database) = database {
                 self.databases.insert(db, database);
-                self.adopt_compressed(db);
             }
             self.reset_indexes(db);
             self.enrol_again(db);
         }
+        self.swap_compressed(first, second);
         self.probes = None;
         self.tag_writes.note_all();
         self.refresh_write_path();

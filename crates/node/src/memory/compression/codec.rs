@@ -22,6 +22,11 @@ pub(super) struct Evictions {
 }
 
 impl Evictions {
+    /// Goes on with the count of another store.
+    pub(super) fn continue_from(&mut self, keys: u64) {
+        self.keys = keys;
+    }
+
     /// The codec for a store that has evicted so many keys by now, whose values have this plain size on average.
     pub(super) fn choose_codec(&mut self, keys: u64, value_bytes: u64, now: Mono) -> Codec {
         let evicted =

@@ -127,7 +127,9 @@ impl Compression {
         let change = self.usage.kept_bytes().abs_diff(schedule.reviewed_bytes);
         let is_changed =
             self.compressor.pending().take_use() || change > schedule.reviewed_bytes / CHANGED_SHARE;
-        if is_changed || self.is_outdated() || self.is_running() || !schedule.is_attached {
+        let has_pass = self.compressor.pending().long_bytes() > 0
+            || schedule.stores.iter().any(|(db, work)| work.has_step(self.lacks_room(*db, work)));
+        if is_changed || self.is_outdated() || has_pass || !schedule.is_attached {
             self.review(schedule, now, LOCK_WAIT);
         } else {
             schedule.review_at = now + REVIEW_PERIOD;
@@ -137,6 +139,7 @@ impl Compression {
     /// Changes nothing if a partition stays locked for longer than `wait`.
     pub(super) fn review(&self, schedule: &mut Schedule, now: Mono, wait: Duration) {
         schedule.review_at = now + REVIEW_PERIOD;
+        self.follow_swaps(schedule);
         let was_outdated = self.is_outdated.swap(false, Relaxed);
         let rules = self.rules.lock().clone();
         let used = self.usage.kept_bytes();
@@ -172,6 +175,18 @@ impl Compression {
 
         self.attach_compressor(schedule, is_any_on || !schedule.stores.is_empty());
         self.publish_urgency(schedule);
+    }
+
+    /// What is known of a database follows its keys to their new number, so that nothing is trained or compressed again.
+    fn follow_swaps(&self, schedule: &mut Schedule) {
+        for (db, other) in self.compressor.take_swaps() {
+            for (to, work) in [(other, schedule.stores.remove(&db)), (db, schedule.stores.remove(&other))] {
+                let Some(mut work) = work else { continue };
+                work.surveys.forget_queued();
+                work.evictions.continue_from(self.evicted_keys(to));
+                schedule.stores.insert(to, work);
+            }
+        }
     }
 
     /// Returns whether the database compresses.
@@ -242,10 +257,14 @@ impl Compression {
         true
     }
 
-    fn review_codec(&self, db: u8, work: &mut Work, held: Held) {
+    fn evicted_keys(&self, db: u8) -> u64 {
         let [.., evicted] = self.node.stats.of_database(db);
+        evicted
+    }
+
+    fn review_codec(&self, db: u8, work: &mut Work, held: Held) {
         let value_bytes = (held.bytes + held.compressed.saved_bytes()) / held.keys;
-        let chosen = work.evictions.choose_codec(evicted, value_bytes, self.node.clock.mono());
+        let chosen = work.evictions.choose_codec(self.evicted_keys(db), value_bytes, self.node.clock.mono());
         let (store, codec) =
             (self.compressor.of(db), if work.evicts && !work.is_eager { chosen } else { Codec::Zstd });
         if codec > store.codec() {

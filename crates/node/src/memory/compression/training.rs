@@ -8,13 +8,14 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Random};
-use store::compression::{Codec, Sample, Samples, Writes};
+use store::compression::{Codec, Sample, Samples, Trainer, Writes};
 
 /// A survey is due once this share of a store has been written or removed; after a while, the second.
 const TURNOVER: f64 = 1.0 / 16.0;
 const SLOW_TURNOVER: f64 = 1.0 / 128.0;
 const SLOW_PERIOD: Duration = Duration::from_secs(2);
-/// A survey in vain doubles the first, up to so many times, and the next waits for so many times its duration.
+/// A survey in vain doubles the first, up to so many times, and the next waits for so many times its duration,
+/// for each store that has surveys to make.
 const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -46,6 +47,7 @@ pub(super) struct Surveys {
     /// The keys when the last one began.
     surveyed_keys: u64,
     rests_until: Mono,
+    trainer: Trainer,
 }
 
 impl Surveys {
@@ -62,6 +64,11 @@ impl Surveys {
     pub(super) fn hurry(&mut self, now: Mono) {
         let has_grown = self.keys as f64 > self.surveyed_keys as f64 * (1.0 + TURNOVER);
         self.has_ended_once &= !has_grown || now >= self.rests_until;
+    }
+
+    /// The database has another number, so a survey that was queued will not be its own.
+    pub(super) fn forget_queued(&mut self) {
+        self.is_queued = false;
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
@@ -94,28 +101,39 @@ impl Compression {
         for db in due {
             let this = std::sync::Weak::clone(&self.this);
             self.node.platform.run_in_background(Box::new(move || {
-                this.upgrade().iter().for_each(|this| this.survey(db, false));
+                let Some(this) = this.upgrade() else { return };
+                if !this.survey(db, false) {
+                    return;
+                }
+                this.compressor.pending().note_use();
+                // A review looks at the tables of all stores, so one serves a row of surveys.
+                let mut schedule = this.schedule.lock();
+                if !schedule.stores.values().any(|work| work.surveys.is_queued) {
+                    this.review(&mut schedule, this.node.clock.mono(), LOCK_WAIT);
+                }
             }));
         }
     }
 
-    /// Waits for a store's first survey, or makes it on this thread.
-    pub(super) fn await_first_survey(&self, db: u8) {
-        self.survey(db, true);
+    /// Waits for the first surveys of these stores, or makes them on this thread.
+    pub(super) fn await_first_surveys(&self, databases: &[u8]) {
+        databases.iter().for_each(|db| _ = self.survey(*db, true));
+        self.review(&mut self.schedule.lock(), self.node.clock.mono(), LOCK_WAIT);
     }
 
-    fn survey(&self, db: u8, is_only_first: bool) {
-        let mut trainers = self.trainers.lock();
-        let turnover = match self.schedule.lock().stores.get_mut(&db) {
+    /// Returns whether it has found something for a review.
+    fn survey(&self, db: u8, is_only_first: bool) -> bool {
+        let _surveying = self.surveying.lock();
+        let (turnover, mut trainer) = match self.schedule.lock().stores.get_mut(&db) {
             Some(work) if work.is_on && (work.awaits_survey() || !is_only_first) => {
                 work.surveys.surveyed_keys = work.surveys.keys;
-                std::mem::take(&mut work.surveys.turnover)
+                (std::mem::take(&mut work.surveys.turnover), std::mem::take(&mut work.surveys.trainer))
             }
-            _ => return,
+            _ => return false,
         };
         let (locks, began) = (self.node.partition_locks(), self.node.clock.mono());
         let mut values = StoredValues::of(&locks, db);
-        let survey = trainers.entry(db).or_default().survey(&self.compressor, db, turnover, &mut values);
+        let survey = trainer.survey(&self.compressor, db, turnover, &mut values);
 
         let now = self.node.clock.mono();
         tracing::debug!(db, ?survey, time = ?now.since(began), "surveyed values for compression");
@@ -123,7 +141,10 @@ impl Compression {
         let evicts_quickly = self.compressor.of(db).codec() == Codec::Lz4;
         let current_bytes = schedule.stores.keys().map(|db| self.compressor.of(*db).dictionary_bytes()).sum();
         let former_bytes = self.compressor.dictionary_bytes().saturating_sub(current_bytes);
-        let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
+        let others = schedule.stores.iter().filter(|(of, work)| **of != db && work.surveys.is_unfinished());
+        let busy_stores = others.count() as u32 + 1;
+        let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return false };
+        let has_news = survey.has_changed || survey.has_plain || work.awaits_survey();
         let is_outdated = if evicts_quickly {
             survey.has_changed && former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE)
                 || survey.is_far_outdated && !work.update.is_unfinished()
@@ -144,7 +165,7 @@ impl Compression {
         work.saved_share = (saved + survey.reducible_bytes.min(bytes)) as f64 / (bytes + saved).max(1) as f64;
         let surveys = &mut work.surveys;
         surveys.in_vain = if survey.has_changed { 0 } else { DOUBLINGS_MAX.min(surveys.in_vain + 1) };
-        surveys.has_ended_once = true;
+        (surveys.has_ended_once, surveys.trainer) = (true, trainer);
         surveys.is_queued &= is_only_first;
         surveys.has_more = survey.has_trained && (survey.has_changed || !evicts_quickly);
         let rest = now.since(began) * REST_FACTOR;
@@ -153,9 +174,9 @@ impl Compression {
         } else {
             rest.min(REST_MAX)
         };
-        surveys.rests_until = if survey.has_changed { now } else { now + rest };
-        self.review(&mut schedule, now, LOCK_WAIT);
+        surveys.rests_until = if survey.has_changed { now } else { now + rest * busy_stores };
         self.publish_urgency(&schedule);
+        has_news
     }
 }
 

@@ -211,6 +211,24 @@ fn dictionaries_follow_the_data_and_go_with_it() {
 }
 
 #[test]
+fn dictionaries_follow_a_swap_once_however_many_partitions_make_it() {
+    let mut ours = Compressing::new(48);
+    let mut second = Partition::new(7);
+    second.set_compressor(Some(&ours.compressor), PartitionId(1));
+    ours.fill(0, 0..3_000, 0);
+    ours.settle(0);
+    let sizes = |ours: &Compressing| [0, 1].map(|db| ours.compressor.of(db).dictionary_bytes());
+    let [bytes, none] = sizes(&ours);
+    assert!(bytes > 0 && none == 0);
+    second.swap(0, 1);
+    ours.partition.swap(0, 1);
+    assert_eq!((sizes(&ours), ours.compressor.take_swaps()), ([0, bytes], vec![(0, 1)]));
+    ours.partition.swap(0, 1);
+    second.swap(0, 1);
+    assert_eq!(sizes(&ours), [bytes, 0]);
+}
+
+#[test]
 fn a_change_of_codec_makes_no_value_larger() {
     let mut ours = Compressing::new(48);
     ours.compressor.of(0).set_codec(Codec::Lz4);
