@@ -15,6 +15,8 @@ const STORES: u64 = 200;
 const SMALL_KEYS: u64 = 50_000;
 /// Compaction and surveys follow the last writes.
 const SETTLING: Duration = Duration::from_secs(8);
+/// The search for big keys looks at the small keys twice more.
+const STORES_SETTLING: Duration = Duration::from_secs(45);
 
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     let reference = Reference::new(settings, 1)?;
@@ -27,7 +29,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         let shape = shape.with_default_threads();
         let groups = Group::caches(settings, targets, shape, MEGABYTES, &|_| Vec::new())?;
         groups.iter().try_for_each(|group| reference.fill(&mut group.connect()?))?;
-        let percents = percents_at_rest(settings, &groups)?;
+        let percents = percents_at_rest(settings, &groups, SETTLING)?;
         for (place, (group, percent)) in groups.iter().zip(&percents).enumerate() {
             let (mut cell, mut goal) = (format!("{percent:.2}"), String::new());
             if place == OURS {
@@ -54,7 +56,7 @@ fn many_stores(settings: &Settings, targets: &[Target], results: &mut Results) -
     builds.remove(BASELINE);
     for (place, build) in builds.iter().enumerate() {
         let groups = [with_stores(build, 1)?, with_stores(build, STORES)?];
-        let percents = percents_at_rest(settings, &groups)?;
+        let percents = percents_at_rest(settings, &groups, STORES_SETTLING)?;
         let used =
             |group: &Group| Ok(group.connect()?.figure("memory", "used_memory")? as f64 / f64::from(1 << 20));
         let megabytes = groups.iter().map(used).collect::<Result<Vec<f64>>>()?;
@@ -98,8 +100,8 @@ fn with_stores(target: &Target, stores: u64) -> Result<Group> {
     Ok(group)
 }
 
-fn percents_at_rest(settings: &Settings, groups: &[Group]) -> Result<Vec<f64>> {
-    sleep(if settings.short { Duration::ZERO } else { SETTLING });
+fn percents_at_rest(settings: &Settings, groups: &[Group], settling: Duration) -> Result<Vec<f64>> {
+    sleep(if settings.short { Duration::ZERO } else { settling });
     let times = || groups.iter().map(|group| group.sum(run_time)).collect::<Result<Vec<Duration>>>();
     let (before, began) = (times()?, Instant::now());
     sleep(settings.long_turn() * settings.rounds as u32);
