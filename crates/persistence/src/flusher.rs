@@ -12,6 +12,7 @@
 use crate::frame::{Header, Seed};
 use crate::last_segment;
 use crate::log::Shared;
+use crate::peaks::Peaks;
 use crate::segment::{self, Ending};
 use crate::{
     AppendError, AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Options, Position, SyncFile,
@@ -65,6 +66,7 @@ pub struct Flusher {
     /// The last round had nothing to do.
     was_idle: bool,
     spare: Vec<u8>,
+    peaks: Peaks,
 }
 
 /// Serializes the syncs of one segment. A writeback error is reported to one sync only, so that sync must
@@ -155,6 +157,7 @@ impl Flusher {
             last_sync: Mono::default(),
             was_idle: false,
             spare: Vec::new(),
+            peaks: Peaks::default(),
         }
     }
 
@@ -254,6 +257,7 @@ impl Flusher {
     pub fn turn(&mut self, policy: SyncPolicy, now: Mono) -> Result<Turn, Failure> {
         let before = (self.written, self.durable);
         self.write()?;
+        self.peaks.trim(&mut self.spare, now);
         let mut sync = None;
         match policy {
             SyncPolicy::Always if self.durable < self.written => {

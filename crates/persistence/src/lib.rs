@@ -33,6 +33,7 @@ mod last_segment;
 mod log;
 mod manifest;
 mod names;
+mod peaks;
 mod reader;
 mod recovery;
 mod segment;
