@@ -8,6 +8,7 @@ use super::{OURS, Settings};
 use harness::Result;
 use harness::resp_client::{RespClient, encode};
 use harness::servers::Target;
+use std::time::Duration;
 use stdx::Random;
 
 const BITMAPS: u64 = 80;
@@ -50,6 +51,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
             let group = Group::start(&targets[OURS], Shape::ONE, &flags)?;
             reference.set(&mut group.connect()?, &(0..keys.min(reference.keys())).collect::<Vec<_>>())?;
             create_large_values(&mut group.connect()?)?;
+            await_dictionaries(&mut group.connect()?)?;
             Ok(group)
         };
         let mut groups = [start("auto")?, start("no")?];
@@ -76,6 +78,18 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     }
     results.grids.push(grid);
     Ok(())
+}
+
+/// They are trained once, and are no cost of the requests.
+fn await_dictionaries(client: &mut RespClient) -> Result<()> {
+    const LOOKS_MAX: usize = 120;
+    for _ in 0..LOOKS_MAX {
+        std::thread::sleep(Duration::from_millis(250));
+        if client.figure("memory", "compression_running")? == 0 {
+            return Ok(());
+        }
+    }
+    Err("compression does not come to rest".into())
 }
 
 /// Each with one command, as cold values are. A long field makes a hash a table, which is slow to rebuild.

@@ -19,8 +19,8 @@ const SLOW_PERIOD: Duration = Duration::from_secs(2);
 const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// In a cache that evicts quickly, and so is never done with its writes, it doubles that rest too.
-const CACHE_REST_MAX: Duration = Duration::from_secs(4);
+/// In a store that evicts quickly or no longer grows, and so may never be done with its writes, it doubles that rest too.
+const STEADY_REST_MAX: Duration = Duration::from_secs(4);
 /// Such a cache updates its values only if that frees much, or former dictionaries take this share of it, or these bytes.
 const FORMER_SHARE: u64 = 64;
 const FORMER_BYTES_MAX: u64 = 8 << 20;
@@ -62,8 +62,11 @@ impl Surveys {
     /// For a store that will soon refuse writes. If it has outgrown its last survey before the next is due, that is
     /// awaited like the first: a better dictionary may make room.
     pub(super) fn hurry(&mut self, now: Mono) {
-        let has_grown = self.keys as f64 > self.surveyed_keys as f64 * (1.0 + TURNOVER);
-        self.has_ended_once &= !has_grown || now >= self.rests_until;
+        self.has_ended_once &= !self.has_grown() || now >= self.rests_until;
+    }
+
+    fn has_grown(&self) -> bool {
+        self.keys as f64 > self.surveyed_keys as f64 * (1.0 + TURNOVER)
     }
 
     /// The database has another number, so a survey that was queued will not be its own.
@@ -124,10 +127,11 @@ impl Compression {
     /// Returns whether it has found something for a review.
     fn survey(&self, db: u8, is_only_first: bool) -> bool {
         let _surveying = self.surveying.lock();
-        let (turnover, mut trainer) = match self.schedule.lock().stores.get_mut(&db) {
+        let (has_grown, turnover, mut trainer) = match self.schedule.lock().stores.get_mut(&db) {
             Some(work) if work.is_on && (work.awaits_survey() || !is_only_first) => {
-                work.surveys.surveyed_keys = work.surveys.keys;
-                (std::mem::take(&mut work.surveys.turnover), std::mem::take(&mut work.surveys.trainer))
+                let (has_grown, surveys) = (work.surveys.has_grown(), &mut work.surveys);
+                surveys.surveyed_keys = surveys.keys;
+                (has_grown, std::mem::take(&mut surveys.turnover), std::mem::take(&mut surveys.trainer))
             }
             _ => return false,
         };
@@ -169,8 +173,8 @@ impl Compression {
         surveys.is_queued &= is_only_first;
         surveys.has_more = survey.has_trained && (survey.has_changed || !evicts_quickly);
         let rest = now.since(began) * REST_FACTOR;
-        let rest = if evicts_quickly {
-            (rest * (1 << surveys.in_vain)).min(CACHE_REST_MAX)
+        let rest = if evicts_quickly || !has_grown && !surveys.has_more {
+            (rest * (1 << surveys.in_vain)).min(STEADY_REST_MAX)
         } else {
             rest.min(REST_MAX)
         };
