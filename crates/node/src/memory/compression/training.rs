@@ -21,7 +21,8 @@ const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
 /// In a store that evicts quickly or no longer grows, and so may never be done with its writes, it doubles that rest too.
 const STEADY_REST_MAX: Duration = Duration::from_secs(4);
-/// Such a cache updates its values only if that frees much, or former dictionaries take this share of it, or these bytes.
+/// One that evicts quickly updates its values only if that frees much, or former dictionaries take this share of it, or
+/// these bytes.
 const FORMER_SHARE: u64 = 64;
 const FORMER_BYTES_MAX: u64 = 8 << 20;
 /// What is copied under one lock, and most such steps of one draw.
