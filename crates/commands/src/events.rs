@@ -133,6 +133,15 @@ impl Events {
         Events(self.0 & !(Events::EXPIRED | Events::EVICTED)).is_on()
     }
 
+    /// Whether this call of a write may raise one of them, in a store without a default TTL. The removal of a key that was
+    /// dead already does not count.
+    pub fn may_tell(self, command: &Command, args: Args<'_>) -> bool {
+        let of_keys = Events::NEW | Events::OVERWRITTEN | Events::TYPE_CHANGED | Events::KEY_MISS;
+        let has_options = command.event.sets_ttl && args.len() > 3;
+        let generic = if command.event.only_adds && !has_options { 0 } else { Events::ALL };
+        self.tells_commands() && self.has_any(command.group.event_class().unwrap_or(0) | of_keys | generic)
+    }
+
     fn has_any(self, bits: u32) -> bool {
         self.0 & bits != 0
     }
@@ -217,9 +226,14 @@ impl Event {
         self.name == "rename_to"
     }
 
+    /// Whether its class is one of these.
+    pub fn is_among(&self, events: Events) -> bool {
+        events.has_any(self.class)
+    }
+
     /// Visits the messages that are published for it, as channel and message.
     pub fn messages(&self, events: Events, visit: &mut dyn FnMut(&[u8], &[u8])) {
-        if events.0 & self.class == 0 {
+        if !self.is_among(events) {
             return;
         }
         if events.0 & Events::KEYSPACE != 0 {

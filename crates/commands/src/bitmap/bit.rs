@@ -3,7 +3,7 @@
 use super::{READS, ROW, bit_offset};
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::string_of;
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
 
@@ -17,6 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         complexity: "O(1)",
         summary: "Sets or clears the bit at offset of the string value. Creates the key if it doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(set_bit(ctx, args).map(i64::from), reply)),
         ..ROW
     },

@@ -8,6 +8,8 @@ use effect::Effect;
 #[derive(Clone, Copy, Debug)]
 pub struct EventRule {
     pub(crate) name: Name,
+    /// It neither removes a key nor changes a TTL, except by the options of `sets_ttl`. So it has no generic event.
+    pub(crate) only_adds: bool,
     /// It takes elements, so its own event comes before `del` when it takes the last.
     pub(crate) precedes_del: bool,
     /// Its own event stands for `del` when it removes the key.
@@ -49,6 +51,7 @@ impl EventRule {
     /// The event has the command's name.
     pub(crate) const OWN: EventRule = EventRule {
         name: Name::Own,
+        only_adds: false,
         precedes_del: false,
         replaces_del: false,
         repeats: false,
@@ -61,6 +64,8 @@ impl EventRule {
         on_delete_entries: "xdel",
         on_set_id: Some("xsetid"),
     };
+    /// Like `OWN`, for a command that only creates a value or changes it in place.
+    pub(crate) const ADDS: EventRule = EventRule { only_adds: true, ..EventRule::OWN };
     /// Like `OWN`, for a command that takes elements.
     pub(crate) const TAKES: EventRule = EventRule { precedes_del: true, ..EventRule::OWN };
     /// The command has no event of its own.

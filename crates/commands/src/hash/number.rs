@@ -2,7 +2,7 @@
 
 use super::{ROW, hash_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Kind;
 use protocol::{FloatError, Reply};
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1)",
         summary: "Increments the integer value of a field in a hash by a number. Uses 0 as initial value if the field doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args), reply)),
         ..ROW
     },
@@ -30,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         complexity: "O(1)",
         summary: "Increments the floating point value of a field by a number. Uses 0 as initial value if the field doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(hincrbyfloat),
         ..ROW
     },

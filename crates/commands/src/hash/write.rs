@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
         summary: "Creates or modifies the value of a field in a hash.",
         stores: |args| if args.len().is_multiple_of(2) { Stores::UnlessWrongType } else { Stores::Perhaps },
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(set_fields(ctx, args, "hset"), reply)),
         ..ROW
     },
@@ -31,7 +32,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of fields being set.",
         summary: "Sets the values of multiple fields.",
-        event: EventRule::OWN.named("hset"),
+        event: EventRule::ADDS.named("hset"),
         run: Run::Write(hmset),
         ..ROW
     },
@@ -44,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1)",
         summary: "Sets the value of a field in a hash only when the field doesn't exist.",
-        event: EventRule::OWN.named("hset"),
+        event: EventRule::ADDS.named("hset"),
         run: Run::Write(|ctx, args, reply| answer_integer(set_new_field(ctx, args).map(i64::from), reply)),
         ..ROW
     },

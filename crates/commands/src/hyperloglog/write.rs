@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         complexity: "O(1) to add every element.",
         summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args).map(i64::from), reply)),
         ..ROW
     },

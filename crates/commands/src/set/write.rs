@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
         summary: "Adds one or more members to a set. Creates the key if it doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args), reply)),
         ..ROW
     },

@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         shortcut: Shortcut::Batch,
         summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
-        event: EventRule::OWN.named("incrby"),
+        event: EventRule::ADDS.named("incrby"),
         run: Run::Write(incr),
         ..BASE
     },
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         shortcut: Shortcut::Batch,
         summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
-        event: EventRule::OWN.named("incrby"),
+        event: EventRule::ADDS.named("incrby"),
         run: Run::Write(decr),
         ..BASE
     },
@@ -43,6 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         shortcut: Shortcut::Batch,
         summary: "Increments the integer value of a key by a number. Uses 0 as initial value if the key \
             doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(incrby),
         ..BASE
     },
@@ -52,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         shortcut: Shortcut::Batch,
         summary: "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
             key doesn't exist.",
-        event: EventRule::OWN.named("incrby"),
+        event: EventRule::ADDS.named("incrby"),
         run: Run::Write(decrby),
         ..BASE
     },
@@ -63,6 +64,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Increment the floating point value of a key by a number. Uses 0 as initial value if \
             the key doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(incrbyfloat),
         ..BASE
     },

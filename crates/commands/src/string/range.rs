@@ -2,7 +2,7 @@
 
 use super::{ROW, check_length, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{KeyFlags, KeySpec, Keys, Stores};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             Redis will double the free space available on every reallocation.",
         summary: "Appends a string to the value of a key. Creates the key if it doesn't exist.",
         stores: |_| Stores::UnlessWrongType,
+        event: EventRule::ADDS,
         run: Run::Write(append),
         ..ROW
     },
@@ -72,6 +73,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             with M being the length of the value argument.",
         summary: "Overwrites a part of a string value with another by an offset. Creates the key if it \
             doesn't exist.",
+        event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(overwrite(ctx, args), reply)),
         ..ROW
     },

@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .noted("RW and ACCESS due to the optional `GET` argument")]),
         summary: "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
             exist.",
-        event: EventRule { sets_ttl: true, ..EventRule::OWN },
+        event: EventRule { sets_ttl: true, ..EventRule::ADDS },
         permission: Permission::ReadsWithGet,
         stores: set_stores,
         run: Run::Write(set),
@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::INSERT))]),
         summary: "Set the string value of a key only when the key doesn't exist.",
-        event: EventRule::OWN.named("set"),
+        event: EventRule::ADDS.named("set"),
         run: Run::Write(setnx),
         ..BASE
     },
@@ -76,7 +76,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         summary: "Returns the previous string value of a key after setting it to a new value.",
-        event: EventRule::OWN.named("set"),
+        event: EventRule::ADDS.named("set"),
         run: Run::Write(getset),
         ..BASE
     },

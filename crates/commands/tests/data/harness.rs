@@ -4,6 +4,7 @@
 //! script also proves that its commands are right on any subset of their keys.
 
 use commands::context::Touched;
+use commands::events::{Events, events_of};
 use commands::generic::scan;
 use commands::table::{self, KeyIter};
 use commands::{Access, Args, Command, Gather, Merge, ReadCtx, Run, WriteCtx};
@@ -76,6 +77,7 @@ impl Cluster {
                 self.ran.insert(command.name);
                 self.try_out(command, args);
                 self.dispatch(command, args, &mut out);
+                self.check_generic_events(command, args);
             }
         }
         let (value, used) = protocol::decode(&out).expect("a valid reply").expect("a whole reply");
@@ -236,6 +238,19 @@ impl Cluster {
             }
         }
         request.form.reply(cursor, &keys, &mut Reply::new(out, self.version));
+    }
+
+    /// A row that denies generic events must have none, apart from `del` for an invalidated key.
+    fn check_generic_events(&self, command: &Command, args: Args<'_>) {
+        let generic = Events::parse("Eg").unwrap();
+        for record in self.records.iter().filter(|_| !generic.may_tell(command, args)) {
+            let (mut events, mut published) = (Vec::new(), 0);
+            events_of(command, args, record.bytes(), &mut events);
+            events.iter().for_each(|event| event.messages(generic, &mut |_, _| published += 1));
+            let invalidated = effect::decode(record.bytes())
+                .filter(|it| matches!(it, Ok(Effect::Remove { cause: Cause::Invalidated, .. })));
+            assert_eq!(published, invalidated.count(), "{events:?}");
+        }
     }
 
     fn end_of_command(&mut self) -> Vec<String> {

@@ -56,6 +56,15 @@ impl KeyspaceEvents {
     /// Queues events for publishing. Their partitions must be locked, to keep the order of changes.
     pub(crate) fn note(&self, events: &mut Vec<Event>) {
         if !events.is_empty() {
+            self.queue(events);
+        }
+    }
+
+    #[inline(never)]
+    fn queue(&self, events: &mut Vec<Event>) {
+        let enabled = self.enabled();
+        events.retain(|event| event.is_among(enabled) || event.rename_id.is_some());
+        if !events.is_empty() {
             self.unpublished.lock().append(events);
         }
     }

@@ -163,11 +163,18 @@ pub(crate) fn orders_by_commit(env: &Env) -> bool {
 pub(crate) fn is_ordered(env: &Env, command: &Command, args: Args<'_>) -> bool {
     env.limits.has_strict_pipelines
         || command.notifies()
-        || (command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands())
+        || (env.wanted_events().tells_commands() && may_raise_event(env, command, args))
         || matches!(command.run, Run::Script(_) | Run::Search(_))
         || command.run.is_everywhere()
         || command.derives_keys()
         || command.key_positions(args).nth(1).is_some()
+}
+
+/// Whether a command may raise an event of a write that is published. A store's default TTL can add `expire` to any.
+#[cold]
+pub(crate) fn may_raise_event(env: &Env, command: &Command, args: Args<'_>) -> bool {
+    let has_default_ttls = || env.routing.map.stores().iter().any(|store| store.rules.ttl_seconds > 0);
+    command.flags.has(Flags::WRITE) && (env.wanted_events().may_tell(command, args) || has_default_ttls())
 }
 
 /// Whether this node uses and grants read leases. Only primaries raise `keymiss` events.

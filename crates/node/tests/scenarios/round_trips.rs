@@ -111,8 +111,26 @@ fn a_pipeline_of_sets_with_keyspace_events() {
     let mut apart = Apart::far();
     let admin = apart.cluster.connect(0);
     apart.cluster.check(admin, "CONFIG SET notify-keyspace-events KEA", "OK");
+    apart.cluster.call(admin, "PSUBSCRIBE __keyevent@0__:*");
     apart.cluster.run(5 * apart.round_trip);
     assert_eq!(apart.within(5, &[repeated(50, &["SET k# v"])]), "OK");
+}
+
+#[test]
+fn only_writes_that_may_raise_a_published_event_wait_for_each_other() {
+    let mut apart = Apart::far();
+    let subscriber = apart.cluster.connect(0);
+    apart.cluster.check(subscriber, "CONFIG SET notify-keyspace-events Egx", "OK");
+    apart.cluster.call(subscriber, "PSUBSCRIBE __keyevent@0__:*");
+    apart.cluster.run(5 * apart.round_trip);
+    let mut count = |line| apart.count(&[repeated(50, &[line])], 9).unwrap().round_trips;
+    assert_eq!(["SET k# v", "HSET h# f v", "INCR n#"].map(&mut count), [2; 3]);
+    assert!(count("SET k# v EX 60") > 2);
+
+    apart.cluster.run(5 * apart.round_trip);
+    let heard: Vec<_> = std::iter::from_fn(|| apart.cluster.reply(subscriber)).map(|it| text(&it)).collect();
+    let expected = repeated(50, &["[pmessage __keyevent@0__:* __keyevent@0__:expire k#]"]);
+    assert_eq!(heard, expected);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::transaction::multi::is_publish;
 use crate::transaction::worker::run_ahead::can_run_on_guesses;
 use crate::worker::env::Env;
 use crate::worker::parse::{Argv, ParsedBatch, Step};
+use crate::worker::request::may_raise_event;
 use crate::worker::route::invalidate::merged;
 use crate::worker::route::order::is_plain;
 
@@ -100,6 +101,12 @@ impl Upcoming<'_> {
         fits.then(|| Kind::of(command))
     }
 
+    fn may_raise_event(&self, env: &Env, at: usize, command: &Command) -> bool {
+        let mut argv = Argv::new();
+        self.batch.argv(self.first + at, self.input, &mut argv);
+        may_raise_event(env, command, Args::new(&argv))
+    }
+
     /// The waits of the commands that a run would take which begins with this kind.
     pub(super) fn expected_waits(&self, env: &Env, first: Kind) -> Waits {
         let kinds =
@@ -111,7 +118,7 @@ impl Upcoming<'_> {
         let mut last_place = None;
         let mut has_moved = false;
         let mut is_queued = false;
-        for step in &self.steps[..kinds.count()] {
+        for (at, step) in self.steps[..kinds.count()].iter().enumerate() {
             let Some(command) = step.command.filter(|_| !is_never_located(step)) else {
                 waits.for_nodes += usize::from(!is_queued);
                 continue;
@@ -130,7 +137,7 @@ impl Upcoming<'_> {
                 || env.limits.has_strict_pipelines
                 || command.notifies()
                 || command.derives_keys()
-                || command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands()
+                || env.wanted_events().tells_commands() && self.may_raise_event(env, at, command)
                 || locations.len() > 1;
             if is_ordered && !is_queued {
                 if std::mem::take(&mut has_moved) {
