@@ -25,8 +25,6 @@ const FAMILY_SHARE_MIN: f64 = 0.03;
 const SPLIT_SHARE_MAX: f64 = 0.85;
 /// What a new dictionary, or a pass over all values, has to save.
 const GAIN_MIN: f64 = 0.04;
-/// See [`Survey::is_far_outdated`].
-const FAR_OUTDATED_SHARE: usize = 10;
 /// Beyond its own memory, a dictionary also has to save this share of the store: it takes a pass over all of that.
 const STORE_GAIN_MIN: f64 = 0.01;
 
@@ -79,8 +77,8 @@ pub struct Survey {
     pub has_changed: bool,
     /// Many compressed values are larger than the current dictionaries would make them.
     pub has_outdated: bool,
-    /// They would make the store smaller by a tenth.
-    pub is_far_outdated: bool,
+    /// The share of the store that they would free.
+    pub outdated_share: f64,
     /// Many plain values could be compressed.
     pub has_plain: bool,
     /// About the memory that those would free, without the hot ones.
@@ -264,7 +262,7 @@ fn estimate(
     let is_much = |bytes: usize| bytes as f64 > held_bytes as f64 * GAIN_MIN;
     let found = Survey {
         has_outdated: is_much(outdated_bytes),
-        is_far_outdated: outdated_bytes > held_bytes / FAR_OUTDATED_SHARE,
+        outdated_share: outdated_bytes as f64 / held_bytes.max(1) as f64,
         has_plain: is_much(reducible_bytes),
         reducible_bytes: (reducible_bytes as f64 * scale) as u64,
         ..Survey::default()

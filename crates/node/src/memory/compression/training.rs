@@ -21,8 +21,9 @@ const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
 /// In a store that evicts quickly or no longer grows, and so may never be done with its writes, it doubles that rest too.
 const STEADY_REST_MAX: Duration = Duration::from_secs(4);
-/// One that evicts quickly updates its values only if that frees much, or former dictionaries take this share of it, or
-/// these bytes.
+/// One that evicts quickly updates its values only if that frees this share of it, or if former dictionaries take the
+/// second share, or these bytes.
+const OUTDATED_SHARE_MAX: f64 = 0.07;
 const FORMER_SHARE: u64 = 64;
 const FORMER_BYTES_MAX: u64 = 8 << 20;
 /// What is copied under one lock, and most such steps of one draw.
@@ -152,7 +153,7 @@ impl Compression {
         let has_news = survey.has_changed || survey.has_plain || work.awaits_survey();
         let is_outdated = if evicts_quickly {
             survey.has_changed && former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE)
-                || survey.is_far_outdated && !work.update.is_unfinished()
+                || survey.outdated_share > OUTDATED_SHARE_MAX && !work.update.is_unfinished()
         } else {
             survey.has_changed || survey.has_outdated && !work.update.is_unfinished()
         };
