@@ -9,6 +9,8 @@ use store::{DefragCursor, Selection};
 /// Fragmentation is measured again before a writer this fast can have used up the room below the limit.
 const WRITTEN_BYTES_PER_MS: u64 = 2 << 20;
 const LOOK_PERIOD_MIN: Duration = Duration::from_millis(2);
+/// The same while the process does not grow: a measurement takes a system call.
+const STEADY_LOOK_PERIOD_MIN: Duration = Duration::from_millis(6);
 pub(crate) const LOOK_PERIOD_MAX: Duration = Duration::from_secs(1);
 /// At the limit, this share of it is worth a pass (far above it, half as much), but at least the minimum:
 /// the data heap gains a span at a time.
@@ -23,6 +25,10 @@ const STEP_PAUSE: Duration = Duration::from_millis(1);
 const URGENT_MARGINS: u64 = 3;
 const DOUBLINGS_PER_MARGIN: u64 = 3;
 const DOUBLINGS_MAX: u64 = 5;
+/// The program alone takes a small node that far above its limit. So waste that took this long to reach the threshold is
+/// removed with pauses, unless the process grows meanwhile by more than the copies take.
+const SLOW_PERIOD: Duration = Duration::from_secs(1);
+const COPIES_BYTES: u64 = 4 << 20;
 
 /// Where a node's defragmentation is.
 #[derive(Default)]
@@ -35,8 +41,14 @@ pub(crate) struct Defrag {
     stubborn_heap_bytes: u64,
     stubborn_other_bytes: u64,
     threshold_bytes: u64,
+    /// At the last look.
+    resident_bytes: u64,
     /// How often steps are doubled, if memory is short.
     urgency: Option<u64>,
+    /// Waste that starts a pass from then on has come slowly.
+    slow_from: Mono,
+    /// Up to this resident size the passes for such waste are not urgent. 0 once it is passed.
+    unhurried_bytes: u64,
 }
 
 /// A walk over all partitions.
@@ -79,6 +91,10 @@ impl Defrag {
         let other = seen.other_bytes - self.stubborn_other_bytes;
         if self.pass.is_none() && heap + other >= self.threshold_bytes {
             (self.stubborn_heap_bytes, self.stubborn_other_bytes) = (seen.heap_bytes, seen.other_bytes);
+            if now >= self.slow_from {
+                let is_little = heap + other < 2 * self.threshold_bytes;
+                self.unhurried_bytes = if is_little { seen.resident_bytes + COPIES_BYTES } else { 0 };
+            }
             let is_worthwhile = seen.heap_bytes >= self.threshold_bytes / FRUITFUL_SHARE;
             self.pass = Some(Pass {
                 partition: PartitionId(0),
@@ -89,6 +105,11 @@ impl Defrag {
                 evacuation: if is_worthwhile { Evacuation::begin() } else { Evacuation::default() },
             });
         }
+        if seen.resident_bytes <= self.unhurried_bytes {
+            self.urgency = None;
+        } else {
+            self.unhurried_bytes = 0;
+        }
     }
 
     /// Ends the pass. The next may begin at once.
@@ -98,14 +119,17 @@ impl Defrag {
         }) {
             self.stubborn_heap_bytes = 0;
         }
-        (self.passes, self.look_at) = (self.passes + 1, now);
+        (self.passes, self.look_at, self.slow_from) = (self.passes + 1, now, now + SLOW_PERIOD);
     }
 
     fn heed_limit(&mut self, now: Mono, resident: u64, limit: u64) {
         let margin = (limit / MARGIN_SHARE).max(MARGIN_BYTES_MIN);
         let room = limit.saturating_sub(resident) + margin;
+        let is_steady =
+            std::mem::replace(&mut self.resident_bytes, resident) == resident && self.pass.is_none();
+        let period_min = if is_steady { STEADY_LOOK_PERIOD_MIN } else { LOOK_PERIOD_MIN };
         self.look_at =
-            now + Duration::from_millis(room / WRITTEN_BYTES_PER_MS).clamp(LOOK_PERIOD_MIN, LOOK_PERIOD_MAX);
+            now + Duration::from_millis(room / WRITTEN_BYTES_PER_MS).clamp(period_min, LOOK_PERIOD_MAX);
         if let Some(above) = resident.checked_sub(limit) {
             self.urgency = above
                 .checked_sub(URGENT_MARGINS * margin)
@@ -142,6 +166,16 @@ mod tests {
         assert!(!begins(defrag, 213, 13) && !begins(defrag, 203, 3) && begins(defrag, 210, 10));
         defrag.look(Mono(0), None);
         assert!(!defrag.is_under_way(), "it was switched off");
+    }
+
+    #[test]
+    fn slow_waste_is_removed_with_pauses_until_the_process_grows() {
+        let defrag = &mut Defrag::default();
+        assert!(begins(defrag, 225, 7) && !defrag.is_urgent());
+        assert!(begins(defrag, 229, 7) && !defrag.is_urgent());
+        assert!(begins(defrag, 230, 7) && defrag.is_urgent());
+        defrag.finish(Mono(0));
+        assert!(begins(defrag, 225, 14) && defrag.is_urgent(), "this waste has come quickly");
     }
 
     #[test]
