@@ -315,6 +315,10 @@ impl Journal for LogJournal {
         self.appender.appended().map_or(u64::MAX, |position| position.0)
     }
 
+    fn stage_bytes(&self) -> u64 {
+        self.appender.stage_bytes() as u64
+    }
+
     fn is_overflowing(&self) -> bool {
         self.space.is_full()
             && self.position_bytes().saturating_sub(self.appender.written().0)

@@ -447,6 +447,7 @@ impl Worker {
                 .backups
                 .maintain(env.limits.memory_bytes_max, env.now, || env.shared.drop_unwanted_now());
             if is_surveying && (env.limits.has_budget() || is_thorough || self.timers.is_at_rest) {
+                env.memory.usage.stage_bytes.store(env.shared.durability.stage_bytes(), Ordering::Relaxed);
                 env.memory.survey(env.now);
             }
             if env.limits.has_budget() || is_thorough {

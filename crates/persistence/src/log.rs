@@ -251,6 +251,11 @@ impl Appender {
         self.shared.stages.get_or_init(|| Stages::new(count));
     }
 
+    /// The memory that the stages keep, whether or not they hold records.
+    pub fn stage_bytes(&self) -> usize {
+        self.shared.stages.get().map_or(0, Stages::held_bytes)
+    }
+
     /// Like [`Appender::append`] for a record whose position nobody needs: there is one only now and then. `now` reads
     /// a monotonic clock. A record that is out of order fails the log later.
     pub fn stage(

@@ -7,6 +7,7 @@ use crate::FRAME_HEADER_BYTES;
 use crate::frame::Header;
 use crossbeam_utils::CachePadded;
 use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A longer record goes straight to the buffer: the lock costs less than another copy.
@@ -18,7 +19,11 @@ thread_local! {
     static LAST_STAMP: Cell<u64> = const { Cell::new(0) };
 }
 
-pub(crate) struct Stages(Box<[CachePadded<Mutex<Stage>>]>);
+pub(crate) struct Stages {
+    all: Box<[CachePadded<Mutex<Stage>>]>,
+    /// The capacity of their buffers and of those in [`Taken`], when they were last emptied.
+    held_bytes: AtomicUsize,
+}
 
 /// Frames, one after another, with the stamp and the header of each.
 #[derive(Default)]
@@ -38,7 +43,11 @@ pub(crate) struct Taken {
 
 impl Stages {
     pub(crate) fn new(count: usize) -> Stages {
-        Stages((0..count.max(1)).map(|_| CachePadded::default()).collect())
+        Stages { all: (0..count.max(1)).map(|_| CachePadded::default()).collect(), held_bytes: 0.into() }
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.held_bytes.load(Relaxed)
     }
 
     /// Returns whether the stages are to be emptied now.
@@ -49,7 +58,7 @@ impl Stages {
         payload: &[u8],
         nanos: u64,
     ) -> bool {
-        let stage = &mut *lock(&self.0[usize::from(header.partition.0) % self.0.len()]);
+        let stage = &mut *lock(&self.all[usize::from(header.partition.0) % self.all.len()]);
         // A hybrid logical clock: it keeps the order within a thread and within a stage, however coarse the time is.
         stage.last_stamp = nanos.max(stage.last_stamp.max(LAST_STAMP.get()) + 1);
         LAST_STAMP.set(stage.last_stamp);
@@ -61,12 +70,15 @@ impl Stages {
 
     /// Empties all at one instant, so that no record is taken without those before it.
     pub(crate) fn take(&self, taken: &mut Taken) {
-        taken.bytes.resize_with(self.0.len(), Vec::new);
+        taken.bytes.resize_with(self.all.len(), Vec::new);
         taken.frames.clear();
-        let mut stages: Vec<_> = self.0.iter().map(|stage| lock(stage)).collect();
+        let mut held_bytes = 0;
+        let mut stages: Vec<_> = self.all.iter().map(|stage| lock(stage)).collect();
         for (index, (stage, bytes)) in stages.iter_mut().zip(&mut taken.bytes).enumerate() {
             bytes.clear();
             std::mem::swap(&mut stage.bytes, bytes);
+            held_bytes +=
+                capacity_bytes(bytes) + capacity_bytes(&stage.bytes) + capacity_bytes(&stage.frames);
             let mut offset = 0;
             for (stamp, header) in stage.frames.drain(..) {
                 taken.frames.push((stamp, header, index, offset));
@@ -75,6 +87,11 @@ impl Stages {
         }
         drop(stages);
         taken.frames.sort_by_key(|(stamp, ..)| *stamp);
+        held_bytes += capacity_bytes(&taken.frames);
+        // It shares a cache line with what every writer reads.
+        if held_bytes != self.held_bytes() {
+            self.held_bytes.store(held_bytes, Relaxed);
+        }
     }
 }
 
@@ -87,6 +104,10 @@ impl Taken {
             (header, encoded, &rest[..header.length as usize])
         })
     }
+}
+
+fn capacity_bytes<T>(items: &Vec<T>) -> usize {
+    items.capacity() * size_of::<T>()
 }
 
 /// Only a lack of memory could interrupt a change, and that ends the process.

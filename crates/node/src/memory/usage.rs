@@ -58,6 +58,8 @@ pub(crate) struct Usage {
     pub(crate) backlog_bytes: AtomicU64,
     /// What followers may keep allocated beside that, without counting as overhead.
     pub(crate) idle_backlog_bytes: AtomicU64,
+    /// The stages of the log, which have a fixed bound. Like the log's buffer in Redis, they take nothing from the keys.
+    pub(crate) stage_bytes: AtomicU64,
     pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
@@ -83,6 +85,7 @@ impl Usage {
             backup_bytes: AtomicU64::new(0),
             backlog_bytes: AtomicU64::new(0),
             idle_backlog_bytes: AtomicU64::new(0),
+            stage_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
             workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
@@ -159,7 +162,7 @@ impl Usage {
         self.evictor_bytes.load(Relaxed) + self.compressor.dictionary_bytes()
     }
 
-    /// What is allocated and not about to be freed, staged beside the data, or kept for followers or the trainer.
+    /// What is allocated and not about to be freed, staged beside the data, or kept for followers, the trainer or the log's stages.
     fn allocated_bytes(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.node.platform.discarded_bytes();
@@ -168,7 +171,7 @@ impl Usage {
             .memory_used()
             .unwrap_or(0)
             .saturating_sub(discarded + self.uncounted_bytes() + self.backlog_bytes.load(Relaxed))
-            .saturating_sub(self.compressor.sample_bytes())
+            .saturating_sub(self.compressor.sample_bytes() + self.stage_bytes.load(Relaxed))
     }
 
     /// Memory in transit now, if there is a budget for it.

@@ -38,6 +38,10 @@ pub trait Journal: Send + Sync {
     fn confirms(&self) -> bool;
     /// Asks for a sync ahead of its time.
     fn sync_soon(&self) {}
+    /// The memory that it keeps so that workers share no lock.
+    fn stage_bytes(&self) -> u64 {
+        0
+    }
     /// Whether its disk is full, and more waits in memory than the budget allows.
     fn is_overflowing(&self) -> bool {
         false

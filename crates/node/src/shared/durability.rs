@@ -30,6 +30,13 @@ pub(crate) struct Durability {
     is_behind: AtomicBool,
 }
 
+impl Durability {
+    /// See [`Journal::stage_bytes`].
+    pub(crate) fn stage_bytes(&self) -> u64 {
+        self.journal.read().as_ref().map_or(0, |journal| journal.stage_bytes())
+    }
+}
+
 impl Shared {
     /// Gives everything that changes from now on to `journal`. To be called before the first map is applied.
     pub fn set_journal(&self, journal: Arc<dyn Journal>) {
