@@ -18,9 +18,11 @@ use std::time::Duration;
 /// How often memory is checked.
 const PERIOD: Duration = Duration::from_millis(100);
 /// Periods between purges: as often as mimalloc would. Memory reused sooner costs no page faults.
-const PERIODS_PER_PURGE: u64 = 10;
-/// With a limit, how often per period the resident size is checked, unless the node is at rest.
+const PERIODS_PER_PURGE: u32 = 10;
+/// With a limit, how often per period the resident size is checked.
 const LOOKS_PER_PERIOD: u32 = 10;
+/// At rest, all that is done only once in so many periods.
+const PERIODS_AT_REST: u32 = 3;
 /// Purge at once when the limit is exceeded by this share, and again after each further quarter of that.
 const EXCESS_SHARE: u64 = 10;
 /// Likewise near the limit, if this share of it is resident but not in use.
@@ -62,14 +64,21 @@ impl MemoryThread {
             #[cfg(target_os = "linux")]
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
             let (mut periods, mut least_resident) = (0, 0);
-            let looks = || if is_at_rest() { 1 } else { LOOKS_PER_PERIOD };
-            while wait_a_period(&ended, allocator, limit(), looks(), &mut least_resident) {
-                periods += 1;
-                if periods % PERIODS_PER_PURGE == 0 {
+            loop {
+                let (waited, looks) = if is_at_rest() { (PERIODS_AT_REST, 1) } else { (1, LOOKS_PER_PERIOD) };
+                if !wait(PERIOD * waited, &ended, allocator, limit(), looks, &mut least_resident) {
+                    break;
+                }
+                periods += waited;
+                if periods >= PERIODS_PER_PURGE {
+                    periods -= PERIODS_PER_PURGE;
                     allocator.purge();
                 }
                 #[cfg(target_os = "linux")]
-                if let Some(Err(error)) = huge_pages.as_mut().map(|it| it.look(allocator.used_bytes())) {
+                if let Some(Err(error)) = huge_pages
+                    .as_mut()
+                    .map(|it| (0..waited).try_for_each(|_| it.look(allocator.used_bytes())))
+                {
                     tracing::debug!(%error, "no huge pages");
                     huge_pages = None;
                 }
@@ -83,9 +92,10 @@ impl MemoryThread {
     }
 }
 
-/// Waits one period, purging if the process goes far above `limit`. `least_resident` is the lowest resident
+/// Waits for `period`, purging if the process goes far above `limit`. `least_resident` is the lowest resident
 /// size since the last such purge. Returns false when the thread is to end.
-fn wait_a_period(
+fn wait(
+    period: Duration,
     ended: &mpsc::Receiver<()>,
     allocator: Allocator,
     limit: u64,
@@ -95,7 +105,7 @@ fn wait_a_period(
     let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
     if limit == 0 {
         release_large_blocks(u64::MAX);
-        return sleeps(PERIOD);
+        return sleeps(period);
     }
     (0..looks).all(|_| {
         let resident = resident_bytes();
@@ -109,7 +119,7 @@ fn wait_a_period(
             allocator.purge();
             *least_resident = resident_bytes();
         }
-        sleeps(PERIOD / looks)
+        sleeps(period / looks)
     })
 }
 
