@@ -129,7 +129,7 @@ fn only_writes_that_may_raise_a_published_event_wait_for_each_other() {
 
     apart.cluster.run(5 * apart.round_trip);
     let heard: Vec<_> = std::iter::from_fn(|| apart.cluster.reply(subscriber)).map(|it| text(&it)).collect();
-    let expected = repeated(50, &["[pmessage __keyevent@0__:* __keyevent@0__:expire k#]"]);
+    let expected = repeated(50, &[r##"["pmessage" "__keyevent@0__:*" "__keyevent@0__:expire" "k#"]"##]);
     assert_eq!(heard, expected);
 }
 
