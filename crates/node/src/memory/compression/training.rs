@@ -1,6 +1,7 @@
 //! When a store is surveyed, and where the trainer gets its samples.
 
 use super::review::Held;
+use super::work::Work;
 use super::{Compression, LOCK_WAIT, Schedule};
 use crate::partition::{PartitionLocks, State};
 use parking_lot::MutexGuard;
@@ -19,7 +20,7 @@ const SLOW_PERIOD: Duration = Duration::from_secs(2);
 const DOUBLINGS_MAX: u8 = 3;
 const REST_FACTOR: u32 = 16;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// In a store that evicts quickly or no longer grows, and so may never be done with its writes, it doubles that rest too.
+/// In a store that is written while it evicts quickly or no longer grows, which may go on for ever, it doubles that rest too.
 const STEADY_REST_MAX: Duration = Duration::from_secs(4);
 /// One that evicts quickly updates its values only if that frees this share of it, or if former dictionaries take the
 /// second share, or these bytes.
@@ -39,6 +40,8 @@ pub(super) struct Surveys {
     is_queued: bool,
     /// The last one has left families untried.
     has_more: bool,
+    /// It has left outdated values to a pass that may have gone by them, so another follows that pass.
+    follows_update: bool,
     /// The share of the data that has changed since the last one.
     turnover: f64,
     /// How many in a row have changed nothing.
@@ -77,27 +80,28 @@ impl Surveys {
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
-        !self.has_ended_once || self.is_queued || self.has_more || self.turnover >= self.turnover_max()
+        let has_more = self.has_more || self.follows_update;
+        !self.has_ended_once || self.is_queued || has_more || self.turnover >= self.turnover_max()
     }
 
     fn turnover_max(&self) -> f64 {
         TURNOVER * f64::from(1u8 << self.in_vain)
     }
 
-    fn is_due(&self, now: Mono) -> bool {
+    fn is_due(&self, now: Mono, is_updating: bool) -> bool {
         let enough =
             if now.since(self.rests_until) >= SLOW_PERIOD { SLOW_TURNOVER } else { self.turnover_max() };
+        let has_more = self.has_more || self.follows_update && !is_updating;
         !self.is_queued
-            && (!self.has_ended_once || now >= self.rests_until && (self.has_more || self.turnover >= enough))
+            && (!self.has_ended_once || now >= self.rests_until && (has_more || self.turnover >= enough))
     }
 }
 
 impl Compression {
     pub(super) fn start_surveys(&self, mut schedule: MutexGuard<'_, Schedule>, now: Mono) {
         let mut due = Vec::new();
-        for (db, work) in
-            schedule.stores.iter_mut().filter(|(_, work)| work.is_on && work.surveys.is_due(now))
-        {
+        let is_due = |work: &Work| work.is_on && work.surveys.is_due(now, work.update.is_unfinished());
+        for (db, work) in schedule.stores.iter_mut().filter(|(_, work)| is_due(work)) {
             work.surveys.is_queued = true;
             self.is_running.store(true, Relaxed);
             due.push(*db);
@@ -151,13 +155,14 @@ impl Compression {
         let busy_stores = others.count() as u32 + 1;
         let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return false };
         let has_news = survey.has_changed || survey.has_plain || work.awaits_survey();
-        let is_outdated = if evicts_quickly {
-            survey.has_changed && former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE)
-                || survey.outdated_share > OUTDATED_SHARE_MAX && !work.update.is_unfinished()
+        let (has_changed, has_outdated) = if evicts_quickly {
+            let are_former_large = former_bytes > FORMER_BYTES_MAX.min(values.sizes.0 / FORMER_SHARE);
+            (survey.has_changed && are_former_large, survey.outdated_share > OUTDATED_SHARE_MAX)
         } else {
-            survey.has_changed || survey.has_outdated && !work.update.is_unfinished()
+            (survey.has_changed, survey.has_outdated)
         };
-        if is_outdated || work.awaits_survey() {
+        work.surveys.follows_update = has_outdated && !has_changed && work.update.is_unfinished();
+        if has_changed || has_outdated && !work.update.is_unfinished() || work.awaits_survey() {
             work.update.begin(if values.sizes.1 > 0 || work.writes() != Writes::Plain {
                 locks.len()
             } else {
@@ -173,13 +178,11 @@ impl Compression {
         surveys.in_vain = if survey.has_changed { 0 } else { DOUBLINGS_MAX.min(surveys.in_vain + 1) };
         (surveys.has_ended_once, surveys.trainer) = (true, trainer);
         surveys.is_queued &= is_only_first;
-        surveys.has_more = survey.has_trained && (survey.has_changed || !evicts_quickly);
+        surveys.has_more = survey.has_trained;
+        let is_steady = turnover > 0.0 && (evicts_quickly || !has_grown && !surveys.has_more);
         let rest = now.since(began) * REST_FACTOR;
-        let rest = if evicts_quickly || !has_grown && !surveys.has_more {
-            (rest * (1 << surveys.in_vain)).min(STEADY_REST_MAX)
-        } else {
-            rest.min(REST_MAX)
-        };
+        let rest =
+            if is_steady { (rest * (1 << surveys.in_vain)).min(STEADY_REST_MAX) } else { rest.min(REST_MAX) };
         surveys.rests_until = if survey.has_changed { now } else { now + rest * busy_stores };
         self.publish_urgency(&schedule);
         has_news
@@ -259,7 +262,13 @@ mod tests {
                 ..Surveys::default()
             };
             surveys.hurry(Mono(1));
-            assert_eq!(surveys.is_due(Mono(1)), is_due);
+            assert_eq!(surveys.is_due(Mono(1), false), is_due);
         }
+    }
+
+    #[test]
+    fn values_that_a_pass_may_have_missed_are_looked_for_when_it_ends() {
+        let surveys = Surveys { has_ended_once: true, follows_update: true, ..Surveys::default() };
+        assert!(surveys.is_unfinished() && !surveys.is_due(Mono(1), true) && surveys.is_due(Mono(1), false));
     }
 }
