@@ -134,9 +134,9 @@ impl Compression {
             || self.compressor.pending().long_bytes() > 0 && self.fill_at(used) >= CRITICAL_FILL
     }
 
-    /// Whether this node is compressing its part of a store that is so full.
+    /// Whether this node compresses its part of a store that is so full, or will after its next review.
     pub(super) fn is_shrinking(&self, db: u8, fill: f64) -> bool {
-        self.may_gain(db) && self.compressor.of(db).is_on() && fill >= TIGHT_FILL
+        self.may_gain(db) && fill >= TIGHT_FILL
     }
 
     /// What other nodes are told of a usage that is being compressed, so that they evict nothing for it.

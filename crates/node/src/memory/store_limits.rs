@@ -56,6 +56,8 @@ struct Quotas {
     /// What the last round began with, and when.
     sent: Report,
     sent_at: Mono,
+    /// It began before all had reported, so it may have told too little, and another follows.
+    was_early: bool,
     is_in_round: bool,
     /// A write waits for the end of a round.
     is_awaited: bool,
@@ -138,8 +140,10 @@ impl StoreLimits {
 
     /// A report for the other nodes, which must not evict for what this one is about to compress.
     fn encode_report(compression: &Compression, quotas: &Quotas, mut report: Report) -> Vec<u8> {
+        // A node that has just got a limit may be the last to learn how full the store is.
+        let awaits_reports = quotas.awaits_reports();
         for ((db, usage), quota) in report.usages.iter_mut().zip(quotas.by_database.values()) {
-            if compression.is_shrinking(*db, quota.fill(*usage)) {
+            if compression.is_shrinking(*db, if awaits_reports { 1.0 } else { quota.fill(*usage) }) {
                 usage.used = Compression::expected(usage.used, quota.limit / quota.primaries);
             }
         }
@@ -266,11 +270,12 @@ impl StoreLimits {
             |(db, quota): (&u8, &Quota)| quota.wants_round(self.usage_of(*db), quotas.sent.of(*db), is_due);
         let is_needed = match quotas.has_silent_node || !quotas.knows_all() {
             true => is_due,
-            false => quotas.by_database.iter().any(wants),
+            false => quotas.was_early || quotas.by_database.iter().any(wants),
         };
         if !is_needed && !quotas.is_awaited && quotas.sent.view == view {
             return None;
         }
+        quotas.was_early = quotas.awaits_reports();
         (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(quotas), now, true);
         quotas.by_database.iter_mut().for_each(|(db, quota)| quota.told = quotas.sent.of(*db));
         Some(Self::encode_report(compression, quotas, quotas.sent.clone()))
@@ -318,6 +323,10 @@ impl Quotas {
         self.reports.values().all(Option::is_some)
     }
 
+    fn awaits_reports(&self) -> bool {
+        !self.knows_all() && !self.has_silent_node
+    }
+
     fn hear(&mut self, reports: impl IntoIterator<Item = Report>) {
         for report in reports.into_iter().filter(|report| Some(report.view) == self.view) {
             if let Some(known) = self.reports.get_mut(&NodeId(report.node))
@@ -347,5 +356,37 @@ pub(crate) fn grown_database(command: &Command, args: Args<'_>, db: u8) -> Optio
             u8::try_from(protocol::parse_i64(args.get(at)?)?).ok()
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_may_have_to_compress_reports_no_more_than_its_part() {
+        let shared = crate::shared::testing::node(1);
+        let compression = &shared.memory.compression;
+        let reported = |mode, others: Option<u64>, has_silent_node| {
+            compression.follow_limits(&crate::Limits { compression: mode, ..crate::Limits::default() });
+            compression.heed_new_rules();
+            let of_others = PoolUsage { used: others.unwrap_or(0), evictable: 0 };
+            let quota = Quota { limit: 3_000, primaries: 3, others: of_others, ..Quota::default() };
+            let quotas = Quotas {
+                by_database: [(0, quota)].into(),
+                reports: [(NodeId(2), others.map(|_| Report::default()))].into(),
+                has_silent_node,
+                ..Quotas::default()
+            };
+            let own =
+                Report { usages: [(0, PoolUsage { used: 2_000, evictable: 0 })].into(), ..Report::default() };
+            Report::decode(&StoreLimits::encode_report(compression, &quotas, own)).unwrap().of(0).used
+        };
+        let (auto, no) = (stdx::stores::Compression::Auto, stdx::stores::Compression::No);
+        assert_eq!(reported(auto, None, false), 950, "the store may be full");
+        assert_eq!(reported(auto, Some(900), false), 950, "it is");
+        assert_eq!(reported(auto, Some(800), false), 2_000, "it has room");
+        assert_eq!(reported(auto, None, true), 2_000, "no report will come");
+        assert_eq!(reported(no, Some(900), false), 2_000, "it cannot shrink");
     }
 }

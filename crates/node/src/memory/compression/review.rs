@@ -146,7 +146,9 @@ impl Compression {
         let of_limit = |bytes: u64| if rules.limit == 0 { 0.0 } else { bytes as f64 / rules.limit as f64 };
         if !schedule.is_attached && !rules.may_begin(of_limit(used) >= START_FILL) {
             (schedule.is_tight, schedule.reviewed_bytes) = (of_limit(used) >= START_FILL, used);
-            self.may_gain.iter().for_each(|it| it.store(false, Relaxed));
+            for (db, may_gain) in DatabaseSet::ALL.iter().zip(&self.may_gain) {
+                may_gain.store(rules.mode_of(db) == Mode::Auto, Relaxed);
+            }
             return self.publish_urgency(schedule);
         }
         let Some(held) = self.held_by_database(wait) else {
