@@ -179,6 +179,16 @@ mod tests {
     }
 
     #[test]
+    fn a_process_that_does_not_grow_is_looked_at_less_often() {
+        let defrag = &mut Defrag::default();
+        let periods = [205, 205, 206].map(|resident| {
+            assert!(!begins(defrag, resident, 0));
+            defrag.look_at.since(Mono(0))
+        });
+        assert_eq!(periods, [LOOK_PERIOD_MIN, STEADY_LOOK_PERIOD_MIN, LOOK_PERIOD_MIN]);
+    }
+
+    #[test]
     fn steps_grow_with_the_excess_up_to_a_bound() {
         let paces = [218, 219, 223, 900].map(|resident| {
             let mut defrag = Defrag::default();

@@ -134,6 +134,21 @@ fn only_writes_that_may_raise_a_published_event_wait_for_each_other() {
 }
 
 #[test]
+fn plain_writes_are_heard_in_order_if_their_store_has_a_default_ttl() {
+    let mut apart = Apart::far();
+    let subscriber = apart.cluster.connect(0);
+    apart.cluster.check(subscriber, "STORE SET default TTL 600", "OK");
+    apart.cluster.check(subscriber, "CONFIG SET notify-keyspace-events Egx", "OK");
+    apart.cluster.call(subscriber, "PSUBSCRIBE __keyevent@0__:*");
+    apart.cluster.run(5 * apart.round_trip);
+    assert_eq!(apart.within(5, &[repeated(50, &["SET k# v"])]), "OK");
+
+    apart.cluster.run(5 * apart.round_trip);
+    let heard: Vec<_> = std::iter::from_fn(|| apart.cluster.reply(subscriber)).map(|it| text(&it)).collect();
+    assert_eq!(heard, repeated(50, &["[pmessage __keyevent@0__:* __keyevent@0__:expire k#]"]));
+}
+
+#[test]
 fn a_pipeline_of_set_and_publish() {
     assert_eq!(Apart::far().within(6, &[repeated(50, &["SET k# v", "PUBLISH news #"])]), "(0)");
 }
