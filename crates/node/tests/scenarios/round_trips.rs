@@ -145,7 +145,7 @@ fn plain_writes_are_heard_in_order_if_their_store_has_a_default_ttl() {
 
     apart.cluster.run(5 * apart.round_trip);
     let heard: Vec<_> = std::iter::from_fn(|| apart.cluster.reply(subscriber)).map(|it| text(&it)).collect();
-    assert_eq!(heard, repeated(50, &["[pmessage __keyevent@0__:* __keyevent@0__:expire k#]"]));
+    assert_eq!(heard, repeated(50, &[r##"["pmessage" "__keyevent@0__:*" "__keyevent@0__:expire" "k#"]"##]));
 }
 
 #[test]
