@@ -183,9 +183,9 @@ mod tests {
         let defrag = &mut Defrag::default();
         let periods = [205, 205, 206].map(|resident| {
             assert!(!begins(defrag, resident, 0));
-            defrag.look_at.since(Mono(0))
+            defrag.look_at.since(Mono(0)).as_millis()
         });
-        assert_eq!(periods, [LOOK_PERIOD_MIN, STEADY_LOOK_PERIOD_MIN, LOOK_PERIOD_MIN]);
+        assert_eq!(periods, [3, 6, 3]);
     }
 
     #[test]
