@@ -20,8 +20,12 @@ use stdx::hash::hash64;
 
 /// A shorter value is decompressed in about the time of any command on it.
 const PART_BYTES_MIN: usize = 2 * 1024;
+/// So many dictionaries with their counts fill a cache line. A shorter list would share it with that of another partition.
+const LINE_DICTIONARIES: usize = 4;
 
 /// What a database has from its first compressed, queued or hot value on.
+// Workers change those of different partitions at once, so two must not share a cache line.
+#[repr(align(64))]
 pub(super) struct CompressedValues {
     /// By number, with the count of its values. `None` is compression without a dictionary.
     dictionaries: SmallVec<[(Option<Arc<Dictionary>>, u64); 1]>,
@@ -75,6 +79,9 @@ impl CompressedValues {
         let number = known.or_else(|| all.iter().position(|(_, values)| *values == 0)).unwrap_or(all.len());
         stored[0] = u8::try_from(number).ok()?;
         if known.is_none() {
+            if number == all.inline_size() && !all.spilled() {
+                all.grow(LINE_DICTIONARIES);
+            }
             all.resize(all.len().max(number + 1), (None, 0));
             all[number].0 = dictionary.cloned();
         }

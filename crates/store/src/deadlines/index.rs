@@ -33,7 +33,9 @@ const FIRST: Ticket = (Wall(0), 0);
 type Ticket = (Wall, u32);
 
 /// Expiry times of one database in order.
+// Workers change those of different partitions at once, so two must not share a cache line.
 #[derive(Debug)]
+#[repr(align(64))]
 pub(super) struct Index {
     /// Marks by the least ticket that a leaf may hold; the first leaf begins at [`FIRST`].
     leaves: BTreeMap<Ticket, Vec<u32>>,
