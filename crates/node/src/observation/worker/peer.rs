@@ -26,6 +26,8 @@ const PROBE_PERIOD: Duration = Duration::from_millis(100);
 pub(crate) struct Probes {
     due_at: Mono,
     sent: usize,
+    /// The longest round trip since the last tick, which tells the other workers.
+    answered_nanos: Option<u64>,
 }
 
 impl PeerLinks {
@@ -74,6 +76,9 @@ impl PeerLinks {
 
     /// Measures the round trip to the next peer, if that is due.
     pub(crate) fn probe(&mut self, env: &Env, queues: &mut Queues) {
+        if let Some(nanos) = self.probes.answered_nanos.take() {
+            env.node.note_round_trip(nanos);
+        }
         if env.index != 0
             || env.now < self.probes.due_at
             || self.outbound.is_empty()
@@ -82,7 +87,7 @@ impl PeerLinks {
             return;
         }
         env.shared.telemetry.delays.lock().keep_members(&env.routing.map);
-        self.probes = Probes { due_at: env.now + PROBE_PERIOD, sent: self.probes.sent + 1 };
+        (self.probes.due_at, self.probes.sent) = (env.now + PROBE_PERIOD, self.probes.sent + 1);
         if let Some(&link_id) = self.outbound.values().nth(self.probes.sent % self.outbound.len())
             && let Some(link) = self.links.get_mut(link_id)
             && !std::mem::replace(&mut link.is_probed, true)
@@ -105,13 +110,10 @@ impl PeerLinks {
             Message::Ping(sent_at) => Message::Pong(sent_at).encode(&mut link.output),
             Message::Pong(sent_at) => {
                 link.is_probed = false;
-                env.node.note_round_trip(env.now.0.saturating_sub(sent_at.0));
+                let nanos = env.now.0.saturating_sub(sent_at.0);
+                self.probes.answered_nanos = self.probes.answered_nanos.max(Some(nanos));
                 if observer.stalls.within(sent_at, env.now) == 0 {
-                    env.shared
-                        .telemetry
-                        .delays
-                        .lock()
-                        .add_round_trip(link.peer.node, env.now.0.saturating_sub(sent_at.0));
+                    env.shared.telemetry.delays.lock().add_round_trip(link.peer.node, nanos);
                 }
             }
             Message::Spent { request, nanos, cause } => {
