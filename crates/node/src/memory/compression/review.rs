@@ -146,8 +146,10 @@ impl Compression {
         let of_limit = |bytes: u64| if rules.limit == 0 { 0.0 } else { bytes as f64 / rules.limit as f64 };
         if !schedule.is_attached && !rules.may_begin(of_limit(used) >= START_FILL) {
             (schedule.is_tight, schedule.reviewed_bytes) = (of_limit(used) >= START_FILL, used);
-            for (db, may_gain) in DatabaseSet::ALL.iter().zip(&self.may_gain) {
-                may_gain.store(rules.mode_of(db) == Mode::Auto, Relaxed);
+            if was_outdated {
+                for (db, may_gain) in DatabaseSet::ALL.iter().zip(&self.may_gain) {
+                    may_gain.store(rules.mode_of(db) == Mode::Auto, Relaxed);
+                }
             }
             return self.publish_urgency(schedule);
         }
