@@ -134,12 +134,12 @@ impl Compression {
             || self.compressor.pending().long_bytes() > 0 && self.fill_at(used) >= CRITICAL_FILL
     }
 
-    /// Whether this node compresses its part of a store that is so full, or will after its next review.
-    pub(super) fn is_shrinking(&self, db: u8, fill: f64) -> bool {
-        self.may_gain(db) && fill >= TIGHT_FILL
+    /// Whether cold values are compressed once this share of a limit is used.
+    pub(super) fn is_needed_at(fill: f64) -> bool {
+        fill >= TIGHT_FILL
     }
 
-    /// What other nodes are told of a usage that is being compressed, so that they evict nothing for it.
+    /// What other nodes count of a usage that is being compressed, so that they evict nothing for it.
     pub(super) fn expected(used: u64, limit: u64) -> u64 {
         used.min(share(limit, TIGHT_FILL))
     }
@@ -237,7 +237,7 @@ impl Compression {
     }
 
     /// Whether a store is about to get much smaller, or will if it fills up.
-    fn may_gain(&self, db: u8) -> bool {
+    pub(super) fn may_gain(&self, db: u8) -> bool {
         self.may_gain[usize::from(db)].load(Relaxed)
     }
 

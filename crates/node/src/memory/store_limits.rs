@@ -25,7 +25,7 @@ use std::time::Duration;
 use stdx::hash::mix64;
 use stdx::limits::DATABASES_MAX;
 use stdx::stores::Placement;
-use stdx::{Mono, NodeId};
+use stdx::{DatabaseSet, Mono, NodeId};
 
 /// How often small changes are reported.
 const ROUND_PERIOD: Duration = Duration::from_millis(50);
@@ -56,8 +56,6 @@ struct Quotas {
     /// What the last round began with, and when.
     sent: Report,
     sent_at: Mono,
-    /// It began before all had reported, so it may have told too little, and another follows.
-    was_early: bool,
     is_in_round: bool,
     /// A write waits for the end of a round.
     is_awaited: bool,
@@ -66,26 +64,35 @@ struct Quotas {
 }
 
 /// A node's usage of all stores with a limit. On a link: little-endian words, in the order of the fields.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Report {
     node: u64,
     view: u64,
     sequence: u64,
     usages: BTreeMap<u8, PoolUsage>,
+    /// The stores that the node can still compress. On a link they are listed twice, which 0.2.0 overlooks.
+    compressible: DatabaseSet,
 }
 
 impl Report {
     fn encode(&self) -> Vec<u8> {
-        let usages = self.usages.iter().flat_map(|(db, it)| [u64::from(*db), it.used, it.evictable]);
+        let again = self.usages.iter().filter(|(db, _)| self.compressible.contains(**db));
+        let usages =
+            self.usages.iter().chain(again).flat_map(|(db, it)| [u64::from(*db), it.used, it.evictable]);
         [self.node, self.view, self.sequence].into_iter().chain(usages).flat_map(u64::to_le_bytes).collect()
     }
 
     fn decode(bytes: &[u8]) -> Option<Report> {
         let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         let (&[node, view, sequence], usages) = words.as_chunks().0.split_first()?;
-        let usage =
-            |&[db, used, evictable]: &[u64; 3]| Some((u8::try_from(db).ok()?, PoolUsage { used, evictable }));
-        Some(Report { node, view, sequence, usages: usages.iter().map(usage).collect::<Option<_>>()? })
+        let mut report = Report { node, view, sequence, ..Report::default() };
+        for &[db, used, evictable] in usages {
+            let db = u8::try_from(db).ok()?;
+            if report.usages.insert(db, PoolUsage { used, evictable }).is_some() {
+                report.compressible.insert(db);
+            }
+        }
+        Some(report)
     }
 
     fn of(&self, db: u8) -> PoolUsage {
@@ -138,18 +145,6 @@ impl StoreLimits {
         Some(quotas.by_database.get(&db)?.fill(self.usage_of(db)))
     }
 
-    /// A report for the other nodes, which must not evict for what this one is about to compress.
-    fn encode_report(compression: &Compression, quotas: &Quotas, mut report: Report) -> Vec<u8> {
-        // A node that has just got a limit may be the last to learn how full the store is.
-        let awaits_reports = quotas.awaits_reports();
-        for ((db, usage), quota) in report.usages.iter_mut().zip(quotas.by_database.values()) {
-            if compression.is_shrinking(*db, if awaits_reports { 1.0 } else { quota.fill(*usage) }) {
-                usage.used = Compression::expected(usage.used, quota.limit / quota.primaries);
-            }
-        }
-        report.encode()
-    }
-
     /// Whether a write to this database needs a [verdict](StoreLimits::verdict).
     pub(crate) fn is_tight(&self, db: u8) -> bool {
         self.usage_of(db).used >= self.thresholds[usize::from(db)].load(Relaxed)
@@ -162,7 +157,7 @@ impl StoreLimits {
     }
 
     /// The databases that are [tight](StoreLimits::is_tight).
-    pub(crate) fn tight_stores(&self) -> stdx::DatabaseSet {
+    pub(crate) fn tight_stores(&self) -> DatabaseSet {
         let quotas = self.quotas.lock();
         quotas.by_database.keys().copied().filter(|db| self.is_tight(*db)).collect()
     }
@@ -252,12 +247,13 @@ impl StoreLimits {
         limits.is_on.store(!quotas.by_database.is_empty(), Relaxed);
     }
 
-    fn report(&self, quotas: &mut Quotas) -> Report {
+    fn report(&self, compression: &Compression, quotas: &mut Quotas) -> Report {
         quotas.sequence += 1;
         let usages =
             quotas.by_database.iter_mut().map(|(db, it)| (*db, it.report(self.usage_of(*db)))).collect();
         self.publish(quotas);
-        Report { node: self.node.me().0, view: quotas.view.unwrap_or(0), sequence: quotas.sequence, usages }
+        let (view, compressible) = (quotas.view.unwrap_or(0), quotas.compressible(compression));
+        Report { node: self.node.me().0, view, sequence: quotas.sequence, usages, compressible }
     }
 
     /// Begins a round if one is needed, and returns the report for all other nodes.
@@ -270,24 +266,25 @@ impl StoreLimits {
             |(db, quota): (&u8, &Quota)| quota.wants_round(self.usage_of(*db), quotas.sent.of(*db), is_due);
         let is_needed = match quotas.has_silent_node || !quotas.knows_all() {
             true => is_due,
-            false => quotas.was_early || quotas.by_database.iter().any(wants),
+            false => {
+                quotas.by_database.iter().any(wants)
+                    || is_due && quotas.compressible(compression) != quotas.sent.compressible
+            }
         };
         if !is_needed && !quotas.is_awaited && quotas.sent.view == view {
             return None;
         }
-        quotas.was_early = quotas.awaits_reports();
-        (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(quotas), now, true);
+        (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(compression, quotas), now, true);
         quotas.by_database.iter_mut().for_each(|(db, quota)| quota.told = quotas.sent.of(*db));
-        Some(Self::encode_report(compression, quotas, quotas.sent.clone()))
+        Some(quotas.sent.encode())
     }
 
     /// Takes another node's report and returns this one's; `None` if it is malformed.
     pub(crate) fn exchange_usage(&self, compression: &Compression, report: &[u8]) -> Option<Vec<u8>> {
         compression.heed_new_rules();
         let mut quotas = self.quotas.lock();
-        quotas.hear([Report::decode(report)?]);
-        let own = self.report(&mut quotas);
-        Some(Self::encode_report(compression, &quotas, own))
+        quotas.hear([Report::decode(report)?], |db| self.usage_of(db));
+        Some(self.report(compression, &mut quotas).encode())
     }
 
     /// Ends the round with the reports of the nodes that have answered.
@@ -298,13 +295,15 @@ impl StoreLimits {
         has_silent_node: bool,
     ) {
         let mut quotas = self.quotas.lock();
-        quotas.hear(reports.filter_map(Report::decode));
+        quotas.hear(reports.filter_map(Report::decode), |db| self.usage_of(db));
         (quotas.is_in_round, quotas.has_silent_node) = (false, has_silent_node);
         if quotas.view == Some(quotas.sent.view) {
             let is_final = quotas.knows_all() || has_silent_node;
             for (db, quota) in &mut quotas.by_database {
                 quota.acknowledged = quota.told.used;
-                if is_final && !compression.is_shrinking(*db, quota.fill(self.usage_of(*db))) {
+                let is_shrinking =
+                    compression.may_gain(*db) && Compression::is_needed_at(quota.fill(self.usage_of(*db)));
+                if is_final && !is_shrinking {
                     quota.take_share(self.usage_of(*db));
                 }
             }
@@ -323,11 +322,11 @@ impl Quotas {
         self.reports.values().all(Option::is_some)
     }
 
-    fn awaits_reports(&self) -> bool {
-        !self.knows_all() && !self.has_silent_node
+    fn compressible(&self, compression: &Compression) -> DatabaseSet {
+        self.by_database.keys().copied().filter(|db| compression.may_gain(*db)).collect()
     }
 
-    fn hear(&mut self, reports: impl IntoIterator<Item = Report>) {
+    fn hear(&mut self, reports: impl IntoIterator<Item = Report>, own: impl Fn(u8) -> PoolUsage) {
         for report in reports.into_iter().filter(|report| Some(report.view) == self.view) {
             if let Some(known) = self.reports.get_mut(&NodeId(report.node))
                 && known.as_ref().is_none_or(|known| known.sequence < report.sequence)
@@ -337,10 +336,9 @@ impl Quotas {
         }
         let knows_all = self.knows_all();
         for (db, quota) in &mut self.by_database {
-            let usages = self.reports.values().flatten().map(|report| report.of(*db));
-            let sum = usages.clone().fold(PoolUsage::default(), PoolUsage::plus);
-            if knows_all || sum.used > quota.others.used {
-                (quota.others, quota.others_spare) = (sum, usages.map(|usage| quota.spare(usage)).sum());
+            let reports = self.reports.values().flatten();
+            if knows_all || reports.clone().map(|it| it.of(*db).used).sum::<u64>() > quota.others.used {
+                quota.count_others(reports.map(|it| (it.of(*db), it.compressible.contains(*db))), own(*db));
             }
         }
     }
@@ -363,30 +361,47 @@ pub(crate) fn grown_database(command: &Command, args: Args<'_>, db: u8) -> Optio
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_node_that_may_have_to_compress_reports_no_more_than_its_part() {
-        let shared = crate::shared::testing::node(1);
-        let compression = &shared.memory.compression;
-        let reported = |mode, others: Option<u64>, has_silent_node| {
-            compression.follow_limits(&crate::Limits { compression: mode, ..crate::Limits::default() });
-            compression.heed_new_rules();
-            let of_others = PoolUsage { used: others.unwrap_or(0), evictable: 0 };
-            let quota = Quota { limit: 3_000, primaries: 3, others: of_others, ..Quota::default() };
-            let quotas = Quotas {
-                by_database: [(0, quota)].into(),
-                reports: [(NodeId(2), others.map(|_| Report::default()))].into(),
-                has_silent_node,
-                ..Quotas::default()
-            };
-            let own =
-                Report { usages: [(0, PoolUsage { used: 2_000, evictable: 0 })].into(), ..Report::default() };
-            Report::decode(&StoreLimits::encode_report(compression, &quotas, own)).unwrap().of(0).used
+    const TIGHT: u64 = 950;
+
+    /// A store of 3,000 bytes on three primaries, after a round. The others report `(used, can compress)`.
+    fn after_round(own: u64, others: [(u64, bool); 2]) -> Quota {
+        let usage = |used| PoolUsage { used, evictable: used };
+        let mut quotas = Quotas {
+            by_database: [(7, Quota { limit: 3_000, primaries: 3, ..Quota::default() })].into(),
+            view: Some(1),
+            reports: [(NodeId(2), None), (NodeId(3), None)].into(),
+            ..Quotas::default()
         };
-        let (auto, no) = (stdx::stores::Compression::Auto, stdx::stores::Compression::No);
-        assert_eq!(reported(auto, None, false), 950, "the store may be full");
-        assert_eq!(reported(auto, Some(900), false), 950, "it is");
-        assert_eq!(reported(auto, Some(800), false), 2_000, "it has room");
-        assert_eq!(reported(auto, None, true), 2_000, "no report will come");
-        assert_eq!(reported(no, Some(900), false), 2_000, "it cannot shrink");
+        let reports = (2..).zip(others).map(|(node, (used, can_compress))| {
+            let compressible = can_compress.then_some(7).into_iter().collect();
+            let sent = Report { node, view: 1, sequence: 1, usages: [(7, usage(used))].into(), compressible };
+            Report::decode(&sent.encode()).unwrap()
+        });
+        quotas.hear(reports, |_| usage(own));
+        let mut quota = quotas.by_database.remove(&7).unwrap();
+        quota.take_share(usage(own));
+        quota
+    }
+
+    #[test]
+    fn nobody_evicts_for_what_others_can_still_compress() {
+        for own in [0, 700, TIGHT, 1_100] {
+            for used in [TIGHT, 1_180, 2_000] {
+                assert_eq!(after_round(own, [(used, true); 2]).target, None, "{own} beside {used}");
+            }
+        }
+        assert!(after_round(700, [(1_180, false); 2]).target.is_some());
+        assert!(after_round(1_200, [(2_000, true); 2]).target.is_some(), "it is too large itself");
+    }
+
+    #[test]
+    fn compression_goes_on_until_the_whole_store_has_room() {
+        let own = PoolUsage { used: 1_180, evictable: 0 };
+        assert_eq!(after_round(own.used, [(700, false), (1_180, true)]).fill(own), 1.02);
+    }
+
+    #[test]
+    fn a_store_with_room_counts_in_full() {
+        assert_eq!(after_round(100, [(2_500, true), (100, true)]).others.used, 2_600);
     }
 }

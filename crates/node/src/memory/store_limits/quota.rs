@@ -1,5 +1,6 @@
 //! One node's part of a store's `MAXMEMORY`: how far it may grow, and how much it has to evict.
 
+use crate::memory::compression::Compression;
 use crate::memory::partition::data_meter::PoolUsage;
 
 /// Between rounds, all primaries together may exceed the limit by this share of it.
@@ -35,6 +36,8 @@ pub(super) struct Quota {
     /// What the other nodes use, and how much of that they can evict above their reserves.
     pub(super) others: PoolUsage,
     pub(super) others_spare: u64,
+    /// What they use besides, and are expected to free by compression.
+    pub(super) others_shrinking: u64,
     /// All other nodes count on at least this many bytes here.
     pub(super) acknowledged: u64,
     /// The lowest usage that was reported since the last round began.
@@ -48,7 +51,26 @@ pub(super) struct Quota {
 impl Quota {
     /// The share of the limit that all primaries use.
     pub(super) fn fill(&self, own: PoolUsage) -> f64 {
-        (self.others.used + own.used) as f64 / self.limit as f64
+        (self.others.used + self.others_shrinking + own.used) as f64 / self.limit as f64
+    }
+
+    /// Takes each other primary's usage, and whether it can still compress. If the store is so full that it will,
+    /// it counts with no more than an even part, so that nobody evicts, waits or refuses for the rest.
+    pub(super) fn count_others(
+        &mut self,
+        others: impl Iterator<Item = (PoolUsage, bool)> + Clone,
+        own: PoolUsage,
+    ) {
+        self.others = others.clone().fold(PoolUsage::default(), |sum, (usage, _)| sum.plus(usage));
+        self.others_spare = others.clone().map(|(usage, _)| self.spare(usage)).sum();
+        self.others_shrinking = 0;
+        if Compression::is_needed_at(self.fill(own)) {
+            let compressible = others.filter_map(|(usage, can_compress)| can_compress.then_some(usage.used));
+            self.others_shrinking = compressible
+                .map(|used| used - Compression::expected(used, self.limit / self.primaries))
+                .sum();
+            self.others.used -= self.others_shrinking;
+        }
     }
 
     /// What the others leave of the limit.
@@ -70,7 +92,7 @@ impl Quota {
         bytes.saturating_sub((self.limit / MARGIN_SHARE / self.primaries).min(MARGIN_BYTES_MAX))
     }
 
-    pub(super) fn spare(&self, usage: PoolUsage) -> u64 {
+    fn spare(&self, usage: PoolUsage) -> u64 {
         usage.evictable.saturating_sub(self.limit / self.primaries / RESERVE_SHARE)
     }
 
