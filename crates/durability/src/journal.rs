@@ -107,7 +107,7 @@ impl LogJournal {
 
     /// Records given since the start.
     pub(crate) fn records(&self) -> u64 {
-        self.appender.records().unwrap_or(0)
+        self.appender.records()
     }
 
     /// Bytes given to the log since the start.

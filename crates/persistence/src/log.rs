@@ -18,7 +18,7 @@ use crate::{AppendError, FRAME_HEADER_BYTES, Failure, Kind};
 use crossbeam_utils::CachePadded;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use stdx::prefetch::prefetch_address;
 use stdx::{Mono, PartitionId, Seq};
 
@@ -275,9 +275,10 @@ impl Appender {
         Ok(is_full.then(|| self.appended()).transpose()?)
     }
 
-    /// The records since the log was opened.
-    pub fn records(&self) -> Result<u64, Failure> {
-        Ok(self.shared.lock()?.records)
+    /// The records since the log was opened. A log that has failed keeps its count.
+    pub fn records(&self) -> u64 {
+        let of_failed = |_| self.shared.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        self.shared.lock().unwrap_or_else(of_failed).records
     }
 
     /// From here on the partition is held, complete, and empty as of `seq`; its earlier frames are void.

@@ -41,7 +41,7 @@ fn staged_records_reach_the_file_as_if_they_were_appended() {
             positions += u64::from(staged.expect("it follows").is_some());
         }
         assert!(if is_staged { (6..20).contains(&positions) } else { positions == 1_500 }, "{positions}");
-        assert_eq!(log.appender.records(), Ok(1_500));
+        assert_eq!(log.appender.records(), 1_500);
         flush(&mut log);
         let kept = log.appender.stage_bytes();
         assert!(if is_staged { (32 << 10..512 << 10).contains(&kept) } else { kept == 0 }, "{kept}");

@@ -79,10 +79,12 @@ fn a_large_snapshot_is_synced_as_it_grows() {
         writer.chunk(&vec![1; CHUNK_BYTES]).expect("room");
     }
     assert_eq!(disk.syncs() - before, 5, "every eight mebibytes");
+    let records = log.appender.records();
     disk.fail(Fault { at: disk.operations() + 1, kind: ErrorKind::Other });
     let refused = (0..8).find_map(|_| writer.chunk(&vec![1; 8 * CHUNK_BYTES]).err());
     assert!(matches!(refused, Some(SnapshotError::Failed(_))), "{refused:?}");
     assert!(log.appender.failure().is_some(), "the disk is not to be trusted any more");
+    assert!(records > 0 && log.appender.records() == records, "the saver subtracts earlier counts from it");
 }
 
 #[test]
