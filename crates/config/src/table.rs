@@ -511,7 +511,7 @@ pub const DIRECTIVES: &[Directive] = &[
          rarely used keys first) and `adaptive` (the better of LRU and S3-FIFO at the time).").live().redis(),
     Directive::new(Memory, "maxmemory-clients", Kind::BytesOrPercent, "0",
         "Budget for memory in transit: requests, replies, records for replicas, transactions. When it is used up, the clients that cause it \
-         wait or are disconnected; no key is evicted for it. A percentage is of maxmemory. 0 means 2% of maxmemory (at least 1mb), and up to \
+         wait or are disconnected; no key is evicted for it. A percentage is of maxmemory. 0 means 2% of maxmemory (at least 2mb), and up to \
          an eighth more while data leaves that free; without maxmemory, no limit.").unit("bytes").live().redis(),
     Directive::new(Memory, "maxmemory-copy-delay", Kind::Number { min: 0, max: DAY_MS / 1_000 }, "60",
         "Seconds that a nearly full node waits before it replaces the replicas of a member that is down. It \

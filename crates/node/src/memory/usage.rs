@@ -30,9 +30,10 @@ use store::compression::Compressor;
 pub const LARGE_BYTES: usize = 256 * 1024;
 /// A client that holds memory that others wait for is disconnected after stalling this long.
 pub const STALL_MAX: Duration = Duration::from_secs(5);
-/// The budget for memory in transit is this share of `maxmemory`, but at least the minimum.
+/// The budget for memory in transit is this share of `maxmemory`, but at least the minimum. In a cluster, the buffers
+/// of one client with a pipeline can take half of that.
 const BUDGET_SHARE: u64 = 50;
-const BUDGET_BYTES_MIN: u64 = 1024 * 1024;
+const BUDGET_BYTES_MIN: u64 = 2 * 1024 * 1024;
 /// Up to this share is added while data leaves it free; as much again for what cannot wait, like Pub/Sub.
 const BORROWED_SHARE: u64 = 8;
 /// Requests that pass slow holders of reservations have this share of the ceiling.
