@@ -333,7 +333,9 @@ impl Worker {
             self.retry_waiting();
         }
         if self.env.now >= self.timers.timeout_at {
-            let rests = self.timers.is_at_rest && !self.timers.needs_sweep;
+            let rests = self.timers.is_at_rest
+                && !self.timers.needs_sweep
+                && !self.cron.has_expiry_within(&self.env, REST_TIMEOUT_PERIOD);
             self.timers.timeout_at = self.env.now + if rests { REST_TIMEOUT_PERIOD } else { TIMEOUT_PERIOD };
             self.maintain(is_surveying);
         }

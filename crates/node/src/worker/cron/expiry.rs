@@ -92,9 +92,14 @@ impl Expiry {
 }
 
 impl Cron {
+    /// Whether the last round has seen a deadline that is at most this far ahead.
+    pub(crate) fn has_expiry_within(&self, env: &Env, time: Duration) -> bool {
+        self.expiry.next_due.is_some_and(|at| Duration::from_millis(at.0.saturating_sub(env.wall.0)) <= time)
+    }
+
     /// Begins a round if the partitions `may_have_changed`, or something in them is due.
     pub(crate) fn begin_expiry(&mut self, env: &Env, may_have_changed: bool) {
-        if !may_have_changed && self.expiry.next_due.is_none_or(|at| env.wall < at) {
+        if !may_have_changed && !self.has_expiry_within(env, Duration::ZERO) {
             return;
         }
         let is_behind = env.now.0 < env.shared.expiry_behind_until.load(Ordering::Relaxed);
