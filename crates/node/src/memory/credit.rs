@@ -91,7 +91,9 @@ struct Holdings {
     of_primaries: BTreeMap<NodeId, (Victims, Mono)>,
     /// Data from before a restart that it does not replicate yet, and that no eviction shrinks.
     stale_bytes: u64,
-    surveys: usize,
+    /// How often idle times have been sampled, and when that is due again.
+    samples: usize,
+    sample_at: Mono,
     shares: Shares,
     /// What no eviction can free.
     unevictable_bytes: u64,

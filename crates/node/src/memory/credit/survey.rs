@@ -24,7 +24,10 @@ const FIRST_PASS_MAX: Duration = Duration::from_secs(10);
 /// The idle time of victims is the mean of the oldest few in a sample of keys.
 const SAMPLES: u64 = 64;
 const OLDEST: usize = 4;
-/// Replicas whose partitions are sampled in one survey, in turn.
+/// The next sample is taken after this share of that time, at the latest after the second.
+const SAMPLE_PAUSE_SHARE: u32 = 64;
+const SAMPLE_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Replicas whose partitions are sampled at one time, in turn.
 const SAMPLED_REPLICAS_MAX: usize = 4;
 /// Less than this share of a node's evictable bytes would take too long to find in its one order of victims.
 const NEGLIGIBLE_SHARE: u64 = 512;
@@ -126,16 +129,22 @@ impl Credits {
             self.usage.kept_bytes().saturating_sub(by_primary.values().map(|it| it.bytes).sum());
         own.retain(|it| routing.primary(it.id) == Some(routing.me));
         let mut random = Random::seeded(now.0);
-        let of_all = Victims { idle_ms: self.idle_ms(&own, policy, &mut random)?, ..sum(&own) };
-        let surveys = {
+        let known_ms = Some(self.holdings.lock()).filter(|it| now < it.sample_at).map(|it| it.own.idle_ms);
+        let idle_ms = known_ms.or_else(|| self.idle_ms(&own, policy, &mut random))?;
+        let of_all = Victims { idle_ms, ..sum(&own) };
+        let samples = {
             let holdings = &mut *self.holdings.lock();
             (holdings.own, holdings.stale_bytes) = (of_all, stale_bytes);
             let is_full = self.usage.kept_bytes() > self.usage.limit() - self.usage.limit() / SPARE_SHARE;
             holdings.shares.update(routing.version(), &by_primary, is_full);
             holdings.unevictable_bytes = unevictable_bytes;
             holdings.evicts_oldest = matches!(policy, Policy::NoEviction | Policy::Evict(_, Rule::Lru));
-            holdings.surveys += 1;
-            holdings.surveys
+            if known_ms.is_none() {
+                holdings.sample_at =
+                    now + SAMPLE_PAUSE_MAX.min(Duration::from_millis(idle_ms) / SAMPLE_PAUSE_SHARE);
+                holdings.samples += 1;
+            }
+            holdings.samples
         };
 
         let replicas: Vec<NodeId> = self.of_replicas.read().keys().copied().collect();
@@ -146,7 +155,7 @@ impl Credits {
                 .copied()
                 .filter(|it| routing.map.role_of(replica, it.id) == Role::InSync)
                 .collect();
-            let idle_ms = if number % turns == surveys % turns {
+            let idle_ms = if known_ms.is_none() && number % turns == samples % turns {
                 self.idle_ms(&theirs, policy, &mut random)
             } else {
                 None
