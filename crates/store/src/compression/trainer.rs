@@ -42,6 +42,9 @@ const DRIFT: f64 = 0.08;
 /// And after the data has been replaced so often, which doubles with each trial in vain.
 const TURNOVER_MIN: f64 = 0.5;
 const TURNOVER_MAX: f64 = 8.0;
+/// A store that evicts quickly is replaced all the time. For so many surveys after a trial in vain, it tries only
+/// families that are new or have drifted.
+const PAUSED_SURVEYS: u8 = 4;
 
 /// A copy of a value that may be compressed.
 pub struct Sample {
@@ -119,6 +122,8 @@ pub struct Trainer {
     generation: u64,
     codec: Codec,
     trials: BTreeMap<u64, Trial>,
+    /// What is left of [`PAUSED_SURVEYS`].
+    pause: u8,
 }
 
 impl Trainer {
@@ -150,6 +155,7 @@ impl Trainer {
 
         let bytes_min = if store.is_forced() { 0.0 } else { FAMILY_BYTES_MIN };
         let due = self.next_due(&families, &estimates, bytes_min);
+        self.pause = self.pause.saturating_sub(1);
         let before = families.dictionaries.len();
         families
             .dictionaries
@@ -175,6 +181,7 @@ impl Trainer {
     ) -> Option<(u64, &'e Estimate)> {
         let exists = |id: &u64| *id == WHOLE_STORE || families.dictionaries.contains_key(id);
         let bytes_of = |id: &u64| estimates[id].stored_bytes;
+        let is_paused = self.pause > 0 && self.codec == Codec::Lz4;
 
         let due = estimates.iter().filter(|(id, it)| {
             let bytes = if families.dictionaries.contains_key(id) { it.plain_bytes } else { it.stored_bytes };
@@ -184,12 +191,16 @@ impl Trainer {
                 && it.stored_bytes <= it.sources.iter().map(bytes_of).sum::<f64>() * SPLIT_SHARE_MAX;
             is_large
                 && (exists(id) || may_split)
-                && self.trials.get(id).is_none_or(|trial| trial.is_outdated(it))
+                && self
+                    .trials
+                    .get(id)
+                    .is_none_or(|trial| trial.has_drifted(it) || !is_paused && trial.is_old(it))
         });
         due.max_by_key(|(_, it)| it.stored_bytes as u64).map(|(id, it)| (*id, it))
     }
 
     fn note_trial(&mut self, id: u64, estimate: &Estimate, is_adopted: bool) {
+        self.pause = if is_adopted { 0 } else { PAUSED_SURVEYS };
         if is_adopted {
             // What is left of them may now do better too.
             self.trials.retain(|other, _| !estimate.sources.contains(other) && *other != id);
@@ -204,10 +215,13 @@ impl Trainer {
 }
 
 impl Trial {
-    fn is_outdated(&self, now: &Estimate) -> bool {
+    fn has_drifted(&self, now: &Estimate) -> bool {
         let tolerance = DRIFT + (now.samples as f64).sqrt().recip();
-        let has_drifted = self.ratio.is_some_and(|ratio| (now.ratio() / ratio - 1.0).abs() > tolerance);
-        has_drifted || self.turnover_left <= 0.0 || now.plain_bytes > 2.0 * self.plain_bytes
+        self.ratio.is_some_and(|ratio| (now.ratio() / ratio - 1.0).abs() > tolerance)
+    }
+
+    fn is_old(&self, now: &Estimate) -> bool {
+        self.turnover_left <= 0.0 || now.plain_bytes > 2.0 * self.plain_bytes
     }
 }
 

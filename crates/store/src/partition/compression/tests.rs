@@ -211,6 +211,20 @@ fn dictionaries_follow_the_data_and_go_with_it() {
 }
 
 #[test]
+fn a_store_that_evicts_quickly_seldom_tries_the_same_data_again() {
+    let trials_in_a_row = |codec| {
+        let mut ours = Compressing::new(48);
+        ours.compressor.of(0).set_codec(codec);
+        ours.fill(0, 0..4_000, 0);
+        ours.settle(0);
+        let (trainer, values) = (&mut ours.trainers[0], &mut Values(&mut ours.partition, 0));
+        (0..15).filter(|_| trainer.survey(&ours.compressor, 0, 8.0, values).has_trained).count()
+    };
+    assert_eq!(trials_in_a_row(Codec::Zstd), 15);
+    assert_eq!(trials_in_a_row(Codec::Lz4), 3);
+}
+
+#[test]
 fn dictionaries_follow_a_swap_once_however_many_partitions_make_it() {
     let mut ours = Compressing::new(48);
     let mut second = Partition::new(7);
