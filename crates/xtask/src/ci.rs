@@ -5,12 +5,13 @@
 //! - `--full` adds all that takes long.
 
 use crate::artifacts::Build;
-use crate::command::{cargo, cargo_output, output_of, run};
+use crate::command::{at_lowest_priority, cargo, cargo_output, output_of, run, run_command};
 use crate::runner::{self, Selection};
 use crate::summary::Summary;
 use crate::toolchain::Toolchain;
 use crate::{Result, dist, frameworks, instructions, integrations, released, tidy, tools, web_clients};
 use std::path::Path;
+use std::process::Stdio;
 
 /// The scenarios of the quick tier. They need no root, and no program but our own.
 const QUICK_SCENARIOS: &[&str] =
@@ -214,39 +215,57 @@ fn own_programs<'a>(root: &Path, build: &'a Build, summary: &mut Summary) -> Vec
     left
 }
 
-fn simulate(root: &Path, build: &Build, seeds: &str, options: &[&str]) -> Result<()> {
-    run(root, build.program("simulate")?, &[&["--seeds", seeds], options].concat())
-}
-
-/// The quick tier with more seeds, and then what needs the programs that [`install`] has provided.
+/// The quick tier, the simulated runs, and what needs the programs that [`install`] has provided.
 fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
-    if let Some(build) = build_tests(root, summary) {
-        let left = own_programs(root, &build, summary);
-        for (what, arguments, seeds) in SIMULATIONS {
-            let seeds = seeds[usize::from(options.full)].to_string();
-            summary.step(&format!("{seeds} {what}"), || simulate(root, &build, &seeds, arguments));
-        }
-        summary.step("tests that need other programs", || {
-            runner::run_left(&left, &tools::path_for_tests(root)?)
-        });
-        if let Some(server) = summary.step("server for the adapters", || build.program("hypercache")) {
-            integrations::test_steps(root, server, options.full, summary);
+    let build = build_tests(root, summary);
+    std::thread::scope(|scope| {
+        // Simulated runs do not depend on real time, so they get the time in which tests wait for their servers.
+        let simulated =
+            build.as_ref().map(|build| scope.spawn(move || simulations(root, build, options.full)));
+        if let Some(build) = &build {
+            tests_in_real_time(root, build, options.full, summary);
         }
         if options.full {
-            let placement =
-                ["test", "--workspace", "--locked", "--lib", "more_random_clusters", "--", "--ignored"];
-            summary.step("placement by bytes", || cargo(root, &placement));
-            // Criterion does not measure without `cargo bench`.
-            let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
-            summary.step("each bench once", || cargo(root, &benches));
-            all_scenarios(root, &build, summary);
-        } else {
-            summary.step("scenarios with other programs", || scenarios(root, &build, &build, CI_SCENARIOS));
+            checks_with_own_builds(root, options, summary);
         }
+        if let Some(simulated) = simulated {
+            summary.append(simulated.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
+    });
+}
+
+fn simulations(root: &Path, build: &Build, full: bool) -> Summary {
+    let mut summary = Summary::default();
+    for (what, options, seeds) in SIMULATIONS {
+        let seeds = seeds[usize::from(full)].to_string();
+        summary.step(&format!("{seeds} {what}"), || {
+            let mut simulate = at_lowest_priority(root, build.program("simulate")?);
+            run_command(simulate.args(["--seeds", &seeds]).args(*options).stdout(Stdio::inherit()))
+        });
     }
-    if !options.full {
-        return;
+    summary
+}
+
+fn tests_in_real_time(root: &Path, build: &Build, full: bool, summary: &mut Summary) {
+    let left = own_programs(root, build, summary);
+    summary.step("tests that need other programs", || runner::run_left(&left, &tools::path_for_tests(root)?));
+    if let Some(server) = summary.step("server for the adapters", || build.program("hypercache")) {
+        integrations::test_steps(root, server, full, summary);
     }
+    if full {
+        let placement =
+            ["test", "--workspace", "--locked", "--lib", "more_random_clusters", "--", "--ignored"];
+        summary.step("placement by bytes", || cargo(root, &placement));
+        // Criterion does not measure without `cargo bench`.
+        let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
+        summary.step("each bench once", || cargo(root, &benches));
+        all_scenarios(root, build, summary);
+    } else {
+        summary.step("scenarios with other programs", || scenarios(root, build, build, CI_SCENARIOS));
+    }
+}
+
+fn checks_with_own_builds(root: &Path, options: Options, summary: &mut Summary) {
     summary.step("fuzz targets compile", || check_fuzz_targets(root));
     summary.step("cargo-deny", || deny(root));
     summary.step("AddressSanitizer", || crate::sanitizer::sanitize(root));

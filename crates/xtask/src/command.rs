@@ -26,6 +26,13 @@ pub(crate) fn command(dir: &Path, program: &str) -> Command {
     command
 }
 
+/// Like [`command`], for a program that takes the CPU time which others leave.
+pub(crate) fn at_lowest_priority(dir: &Path, program: &str) -> Command {
+    let mut nice = command(dir, "nice");
+    nice.args(["-n", "19", program]);
+    nice
+}
+
 /// Runs a program in `dir` with its output going where ours goes.
 pub(crate) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<()> {
     run_command(command(dir, program).args(arguments).stdout(Stdio::inherit())).map(drop)

@@ -4,12 +4,11 @@
 //! the baseline names both, and a comparison with any other fails.
 
 use crate::artifacts::Build;
-use crate::command::{cargo_program, command, on_path, run_command};
+use crate::command::{at_lowest_priority, cargo_program, command, on_path, run_command};
 use crate::toolchain::Toolchain;
 use crate::{Result, tools};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 const BASELINE: &str = "crates/instructions/baseline.txt";
 const RECORD: &str = "cargo xtask instructions --record";
@@ -43,12 +42,6 @@ pub(crate) fn instructions(root: &Path, arguments: &[String]) -> Result<()> {
 /// Takes root if it is missing.
 pub(crate) fn install_valgrind(root: &Path) -> Result<()> {
     if on_path("valgrind") { Ok(()) } else { tools::install_debian_packages(root, &["valgrind"]) }
-}
-
-fn at_lowest_priority(root: &Path, program: &str) -> Command {
-    let mut nice = command(root, "nice");
-    nice.args(["-n", "19", program]);
-    nice
 }
 
 fn build(root: &Path) -> Result<Build> {

@@ -37,6 +37,11 @@ impl Summary {
         self.steps.push((name.to_owned(), Outcome::Skipped(reason.to_owned())));
     }
 
+    /// Adds the steps that ran on another thread.
+    pub(crate) fn append(&mut self, other: Summary) {
+        self.steps.extend(other.steps);
+    }
+
     /// The names of the steps that have failed so far.
     pub(crate) fn failed(&self) -> Vec<&str> {
         let failed = self.steps.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Failed(..)));
@@ -71,6 +76,9 @@ mod tests {
         let mut summary = Summary::default();
         assert_eq!(summary.step("first", || Err::<(), _>("broken".to_owned())), None);
         assert_eq!(summary.step("second", || Ok(2)), Some(2));
-        assert_eq!(summary.finish(), Err("failed: first".to_owned()));
+        let mut other = Summary::default();
+        other.step::<()>("third", || Err("broken".to_owned()));
+        summary.append(other);
+        assert_eq!(summary.finish(), Err("failed: first; third".to_owned()));
     }
 }
