@@ -26,6 +26,8 @@ const SHOWN_MAX: usize = 3;
 const REPEATED_EVERY: u64 = 20;
 /// A run takes some seconds. One that takes this long loops while simulated time stands still.
 const RUN_TIME_MAX: Duration = Duration::from_secs(180);
+/// A process that takes less in that time is blocked, not starved.
+const BLOCKED_CPU_TIME_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 struct Arguments {
@@ -196,14 +198,25 @@ impl Total {
 }
 
 /// Runs one seed. If that does not end, names it and ends the program: a thread cannot be stopped.
-fn run_watched(setup: Setup) -> Report {
+///
+/// It counts the CPU time of the process and its `processors`, since a busy machine may leave it little.
+fn run_watched(setup: Setup, processors: usize) -> Report {
     let (sender, receiver) = std::sync::mpsc::channel();
+    let clock = stdx::Clock::system();
+    let began = clock.cpu_time();
     std::thread::scope(|scope| {
         scope.spawn(move || sender.send(run_with(setup, None)).is_ok());
-        receiver.recv_timeout(RUN_TIME_MAX).unwrap_or_else(|_| {
-            println!("seed {}: the run has not ended after {RUN_TIME_MAX:?}", setup.seed);
-            std::process::exit(1)
-        })
+        loop {
+            let before = clock.cpu_time();
+            if let Ok(report) = receiver.recv_timeout(RUN_TIME_MAX) {
+                return report;
+            }
+            let now = clock.cpu_time();
+            if now - before < BLOCKED_CPU_TIME_MAX || now - began > RUN_TIME_MAX * processors as u32 {
+                println!("seed {}: the run has not ended after {:.0?} of CPU time", setup.seed, now - began);
+                std::process::exit(1)
+            }
+        }
     })
 }
 
@@ -217,7 +230,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
     let run_seeds = || {
         loop {
             let Some(seed) = seeds.lock().next() else { return };
-            let run = || run_watched(arguments.setup(seed));
+            let run = || run_watched(arguments.setup(seed), processors);
             let mut report = run();
             if cfg!(tokio_unstable) && seed % REPEATED_EVERY == 0 && run().trace != report.trace {
                 report.violations.push("a second run of this seed went differently".to_owned());
