@@ -550,6 +550,10 @@ impl Platform for ServerPlatform {
         process::memory_thread::purge_soon();
     }
 
+    fn end_rest(&self) {
+        process::memory_thread::wake();
+    }
+
     fn purge_memory(&self) {
         self.allocator.purge();
     }

@@ -283,7 +283,7 @@ impl Server {
             node.allocator,
             !config.disable_thp,
             move || limited.limits().memory_bytes_max,
-            move || resting.is_at_rest(resting.clock().mono()),
+            move || resting.is_idle(resting.clock().mono()),
         );
         http_runtime.spawn(scan_for_big_keys(Arc::clone(shared)));
         if let Some(name) = config.directives.advertised_name() {

@@ -384,6 +384,11 @@ impl Shared {
         self.node.is_at_rest(now)
     }
 
+    /// Whether it [is at rest](Shared::is_at_rest), and no worker is still in a long command.
+    pub fn is_idle(&self, now: Mono) -> bool {
+        self.node.is_idle(now)
+    }
+
     /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
     pub fn may_serve(&self, now: Mono) -> bool {
         self.node.may_serve(now)

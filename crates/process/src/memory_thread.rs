@@ -13,6 +13,7 @@ use crate::huge_pages::HugePages;
 use crate::usage::{Allocator, resident_bytes};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// How often memory is checked.
@@ -31,6 +32,23 @@ const IDLE_SHARE: u64 = 4;
 const PURGE_DELAY: Duration = Duration::from_secs(60);
 
 static IS_PURGE_WANTED: AtomicBool = AtomicBool::new(false);
+
+/// Whether work has come since the thread last woke from its rest.
+static HAS_WORK: Mutex<bool> = Mutex::new(false);
+static WORK_HAS_COME: Condvar = Condvar::new();
+
+/// Ends the thread's rest: one request can allocate more than the limit before the next look is due.
+pub fn wake() {
+    *HAS_WORK.lock().unwrap_or_else(PoisonError::into_inner) = true;
+    WORK_HAS_COME.notify_all();
+}
+
+/// Sleeps for this long, or until [`wake`].
+fn rest(time: Duration) {
+    let has_work = HAS_WORK.lock().unwrap_or_else(PoisonError::into_inner);
+    let woken = WORK_HAS_COME.wait_timeout_while(has_work, time, |has_work| !*has_work);
+    *woken.unwrap_or_else(PoisonError::into_inner).0 = false;
+}
 
 /// Says that pages have become free: a process above its limit then purges without waiting to grow further.
 pub fn purge_soon() {
@@ -65,8 +83,13 @@ impl MemoryThread {
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
             let (mut periods, mut least_resident) = (0, 0);
             loop {
-                let (waited, looks) = if is_at_rest() { (PERIODS_AT_REST, 1) } else { (1, LOOKS_PER_PERIOD) };
-                if !wait(PERIOD * waited, &ended, allocator, limit(), looks, &mut least_resident) {
+                let (waited, period, looks) = if is_at_rest() {
+                    rest(PERIOD * PERIODS_AT_REST);
+                    (PERIODS_AT_REST, Duration::ZERO, 1)
+                } else {
+                    (1, PERIOD, LOOKS_PER_PERIOD)
+                };
+                if !wait(period, &ended, allocator, limit(), looks, &mut least_resident) {
                     break;
                 }
                 periods += waited;
@@ -126,6 +149,22 @@ fn wait(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn work_ends_a_rest_whether_it_comes_before_or_after_its_start() {
+        let (rested, has_rested) = mpsc::channel();
+        wake();
+        std::thread::spawn(move || {
+            for _ in 0..2 {
+                rest(Duration::from_secs(3_600));
+                rested.send(()).unwrap();
+            }
+        });
+        has_rested.recv_timeout(Duration::from_secs(60)).unwrap();
+        assert!(has_rested.recv_timeout(Duration::from_millis(20)).is_err(), "it rests again");
+        wake();
+        has_rested.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
 
     #[test]
     fn a_burst_is_preceded_by_a_purge_only_near_the_limit_with_idle_pages() {

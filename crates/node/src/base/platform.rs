@@ -147,7 +147,9 @@ pub trait Platform: Send + Sync {
     fn purge_memory(&self) {}
     /// Has another thread do that, if memory is short.
     fn purge_memory_soon(&self) {}
-    /// Does it now, if a burst of allocations on top of the free pages could exceed `limit`.
+    /// Work has come after a rest, during which that thread seldom looks at the memory.
+    fn end_rest(&self) {}
+    /// Purges now, if a burst of allocations on top of the free pages could exceed `limit`.
     fn purge_before_burst(&self, _limit: u64) {}
     /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
     fn release_thread_memory(&self) {}

@@ -143,12 +143,22 @@ impl LocalNode {
     /// A worker has done or found something that may change a partition.
     #[inline]
     pub(crate) fn note_work(&self, worker: usize, now: Mono) {
-        self.mailboxes[worker].activity.worked_at.store(now.0, Ordering::Relaxed);
+        let worked_at = &self.mailboxes[worker].activity.worked_at;
+        let before = worked_at.load(Ordering::Relaxed);
+        worked_at.store(now.0, Ordering::Relaxed);
+        if now.0.saturating_sub(before) >= const { REST_DELAY.as_nanos() as u64 } {
+            self.platform.end_rest();
+        }
     }
 
     /// Whether nothing has happened lately. Periodic tasks then seldom look at the partitions.
     pub(crate) fn is_at_rest(&self, now: Mono) -> bool {
         now >= self.worked_at() + REST_DELAY && !self.serving.is_stopping()
+    }
+
+    /// Whether it is at rest, and no worker is still in a long command.
+    pub(crate) fn is_idle(&self, now: Mono) -> bool {
+        self.is_at_rest(now) && self.longest_turn(now) < REST_DELAY
     }
 
     /// When a worker last had work.
