@@ -32,7 +32,7 @@ pub(crate) use self::queued::Queued;
 pub(crate) use self::reply_to::{Delivery, Owner, ReplyTo, Wake, wakes};
 pub(crate) use self::request_id::{RequestId, RequestSet};
 pub(crate) use self::slab::{Slab, SlabId};
-pub(crate) use self::subscriptions::{Outgoing, Published, Subscriber};
+pub(crate) use self::subscriptions::{Outgoing, Published, PublishedMessage, Subscriber};
 pub(crate) use crate::observation::base::cause::{Cause, ReleasedBy};
 pub(crate) use crate::observation::base::lookup_counts::LookupCounts;
 pub(crate) use crate::observation::base::stats::{Counter, Stats, denied};

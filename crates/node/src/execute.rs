@@ -18,12 +18,13 @@ pub(crate) use self::host::NodeHost;
 pub(crate) use self::script::{INLINE_MAX, LockSet, Prepared, Rules, Runner, ScriptCall, Suspended};
 pub(crate) use crate::transaction::participant::Stop;
 
-use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
+use crate::base::{KeyLocation, Limits, Published, ReplyTo, Stats, Wake};
 use crate::observation::base::stats::HeldLookups;
 use crate::observation::wire::calls::Calls;
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::LARGE_BYTES;
 use crate::shared::Shared;
+use crate::shared::message_queue::MessageQueue;
 use crate::transaction::locks::Mode;
 use crate::wire::{Route, Scope};
 use commands::acl::Refused;
@@ -102,8 +103,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) unlocked: &'a mut Vec<(u16, PartitionId)>,
     /// The script interpreter, created on first use.
     pub(crate) engine: &'a mut Option<Box<Runner>>,
-    /// Messages for subscribers here, and what scripts have published for those on other nodes.
-    pub(crate) outgoing: &'a mut Vec<Outgoing>,
+    /// Messages for subscribers here, and what the running script or MULTI has published.
+    pub(crate) outgoing: &'a mut MessageQueue,
     pub(crate) published: &'a mut Published,
     /// ACL denials in scripts.
     pub(crate) refused: &'a mut Vec<Refused>,

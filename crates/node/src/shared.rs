@@ -13,6 +13,7 @@ pub(crate) mod proposer;
 pub(crate) mod senders;
 
 pub(crate) mod local_node;
+pub(crate) mod message_queue;
 pub(crate) mod notifications;
 pub(crate) mod pipe;
 mod read_leases;

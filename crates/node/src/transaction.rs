@@ -29,6 +29,8 @@
 //!
 //! **Time** is frozen for a transaction, and follows the serial order ([`time`]).
 //!
+//! **Messages** are published between the prepare and the commit ([`publication`]).
+//!
 //! Requests of one worker for the same keys run in sequence as one transaction
 //! (`transaction::worker::group`): they share locks, prepare and commit.
 //!
@@ -52,6 +54,7 @@ pub(crate) mod participant;
 pub(crate) mod partition;
 pub(crate) mod parts;
 pub(crate) mod plan;
+pub(crate) mod publication;
 pub(crate) mod round;
 pub(crate) mod shared;
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub(crate) mod frame;
 pub(crate) mod message;
 pub(crate) mod multi;
 pub(crate) mod poll;
+pub(crate) mod publications;
 pub(crate) mod query;
 pub(crate) mod replica_reads;
 mod request;

@@ -94,7 +94,7 @@ mod tests {
     fn record(id: u8, participants: &[u16], prepared: Option<&[u8]>) -> Vec<u8> {
         let participants = participants.iter().copied().map(PartitionId).collect();
         let mut record = Vec::new();
-        TransactionRecord { participants, prepared }.encode(&mut record);
+        TransactionRecord::new(participants, prepared).encode(&mut record);
         encoded(&Effect::Transaction { id: [id; 16], record: &record })
     }
 
@@ -132,13 +132,14 @@ mod tests {
     }
 
     /// A log and a snapshot with transaction records, kept forever: every later version has to read them.
-    fn fixture() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/transaction-records")
+    fn fixture(name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
     }
 
     #[test]
     fn stored_transaction_records_are_read() {
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::open_to_read(&fixture()).expect("part of the sources"));
+        let disk: Arc<dyn Disk> =
+            Arc::new(RealDisk::open_to_read(&fixture("transaction-records")).expect("part of the sources"));
         let plan = Plan::read(Arc::clone(&disk), Arc::default()).expect("readable");
         let mut rebuilt = Rebuilt { now: NOW, partitions: BTreeMap::new() };
         assert!(replay(&plan, &mut rebuilt).expect("readable").is_empty());
@@ -154,11 +155,47 @@ mod tests {
         assert_eq!(keys, ["committed:0", "committed:1", "plain:0", "prepared:0", "prepared:1"]);
     }
 
+    /// Message `m` on channel `c`: the first of publisher 7, while only process 9 was a member.
+    const PUBLICATION: &[u8] =
+        b"\x07\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\x09\0\0\0\0\0\0\0\x01\0\0\0c\x01\0\0\0c\x01\0\0\0m";
+
+    #[test]
+    fn a_stored_prepare_record_with_messages_is_read() {
+        let disk = RealDisk::open_to_read(&fixture("transaction-messages")).expect("part of the sources");
+        let plan = Plan::read(Arc::new(disk), Arc::default()).expect("readable");
+        let mut rebuilt = Rebuilt { now: NOW, partitions: BTreeMap::new() };
+        assert!(replay(&plan, &mut rebuilt).expect("readable").is_empty());
+        let stored = rebuilt.partitions[&PartitionId(0)].transaction([1; 16]).expect("it is undecided");
+        let record = TransactionRecord::decode(stored).expect("readable");
+        assert_eq!((record.prepared, record.publication), (Some(&set("prepared:0")[..]), PUBLICATION));
+        assert_eq!(finish(&mut rebuilt, |_| true), Unfinished { committed: 1, undecided: 0 });
+    }
+
     #[test]
     #[ignore = "writes the fixture, once"]
-    fn write_fixture() {
-        std::fs::create_dir_all(fixture()).expect("room");
-        let disk = Arc::new(RealDisk::open(&fixture()).expect("a disk that works"));
+    fn write_fixture_with_messages() {
+        let (mut log, state) = begin_fixture("transaction-messages");
+        let (effects, mut record) = (set("prepared:0"), Vec::new());
+        TransactionRecord {
+            participants: vec![PartitionId(0)],
+            prepared: Some(&effects),
+            publication: PUBLICATION,
+        }
+        .encode(&mut record);
+        let effects = encoded(&Effect::Transaction { id: [1; 16], record: &record });
+        log.appender.emptied(PartitionId(0), seq(0), &state).expect("anything may be begun");
+        log.appender.append(PartitionId(0), seq(1), &effects).expect("it follows");
+        log.flusher.close().expect("room");
+    }
+
+    fn seq(counter: u64) -> Seq {
+        Seq { epoch: Epoch(1), counter }
+    }
+
+    /// An empty log, and the state of its partitions.
+    fn begin_fixture(name: &str) -> (persistence::Log, Vec<u8>) {
+        std::fs::create_dir_all(fixture(name)).expect("room");
+        let disk = Arc::new(RealDisk::open(&fixture(name)).expect("a disk that works"));
         let options = Options {
             segment_bytes_max: 1 << 20,
             snapshots_kept: 1,
@@ -166,10 +203,15 @@ mod tests {
             room_bytes: 0,
             new_log_id: 0xfeed,
         };
-        let mut log = Plan::read(disk, Arc::default()).expect("empty").begin(&[], options).expect("room");
-        let state =
-            PartitionState { cluster_id: 7, partitions: 4, born: Epoch(1), is_partial: false }.encode();
-        let seq = |counter| Seq { epoch: Epoch(1), counter };
+        let log = Plan::read(disk, Arc::default()).expect("empty").begin(&[], options).expect("room");
+        let state = PartitionState { cluster_id: 7, partitions: 4, born: Epoch(1), is_partial: false };
+        (log, state.encode().to_vec())
+    }
+
+    #[test]
+    #[ignore = "writes the fixture, once"]
+    fn write_fixture() {
+        let (mut log, state) = begin_fixture("transaction-records");
         let prepare = |id, participants: &[u16], key| record(id, participants, Some(&set(key)));
         let in_snapshot = [
             [set("plain:0"), prepare(1, &[0, 1], "prepared:0"), prepare(4, &[0, 1], "aborted:0")].concat(),

@@ -3,13 +3,17 @@
 //! One registry serves all workers: a publisher looks up the subscribers and hands each worker its share. A
 //! worker encodes the message for its own subscribers, since only it knows their protocol versions.
 
-use crate::base::{Argv, SlabId};
+use crate::base::{Argv, ArgvIter, SlabId};
 use commands::events::{Audience, Audiences};
 use commands::glob;
 use commands::session::ChannelKind;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::Arc;
+
+/// The kinds of messages in [`Published`].
+const CHANNEL: &[u8] = b"c";
+const SHARD: &[u8] = b"s";
 
 /// A subscriber's worker and connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,38 +35,47 @@ pub(crate) struct Outgoing {
     pub(crate) is_remote_event: bool,
 }
 
-/// Messages for subscribers on other nodes, as alternating channels and payloads.
+/// What scripts and `MULTI`s have published, in order: for each message its kind, channel and payload.
 #[derive(Debug, Default)]
-pub(crate) struct Published {
-    pub(crate) channels: Argv,
-    pub(crate) shards: Argv,
-}
+pub(crate) struct Published(Argv);
 
 impl Published {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.channels.bytes.is_empty() && self.shards.bytes.is_empty()
+        self.0.count == 0
     }
 
-    pub(crate) fn len_bytes(&self) -> usize {
-        self.channels.len_bytes() + self.shards.len_bytes()
+    pub(crate) fn add(&mut self, kind: ChannelKind, channel: &[u8], payload: &[u8]) {
+        self.0.push(if kind == ChannelKind::Shard { SHARD } else { CHANNEL });
+        self.0.push(channel);
+        self.0.push(payload);
     }
 
-    /// The channel of each message.
-    pub(crate) fn names(&self) -> impl Iterator<Item = (ChannelKind, &[u8])> {
-        let channels = self.channels.iter().step_by(2).map(|name| (ChannelKind::Channel, name));
-        channels.chain(self.shards.iter().step_by(2).map(|name| (ChannelKind::Shard, name)))
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0.bytes
     }
 
-    pub(crate) fn append(&mut self, other: &Published) {
-        self.channels.append(&other.channels);
-        self.shards.append(&other.shards);
+    pub(crate) fn iter(&self) -> impl Iterator<Item = PublishedMessage<'_>> {
+        PublishedMessage::all_in(self.as_bytes())
     }
+}
 
-    pub(crate) fn add(&mut self, is_shard: bool, channel: &[u8], message: &[u8]) {
-        let argv = if is_shard { &mut self.shards } else { &mut self.channels };
-        argv.push(channel);
-        argv.push(message);
+/// One of those messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PublishedMessage<'a> {
+    pub(crate) kind: ChannelKind,
+    pub(crate) channel: &'a [u8],
+    pub(crate) payload: &'a [u8],
+}
+
+impl<'a> PublishedMessage<'a> {
+    /// Decodes [`Published::as_bytes`].
+    pub(crate) fn all_in(bytes: &'a [u8]) -> impl Iterator<Item = PublishedMessage<'a>> {
+        let mut fields = ArgvIter { bytes };
+        std::iter::from_fn(move || {
+            let kind = if fields.next()? == SHARD { ChannelKind::Shard } else { ChannelKind::Channel };
+            Some(PublishedMessage { kind, channel: fields.next()?, payload: fields.next()? })
+        })
     }
 }
 
@@ -135,26 +148,37 @@ impl Registry {
         out
     }
 
-    /// Queues messages for the workers of their subscribers, and takes all that are queued for `worker`. Adds
-    /// to `idle` the other workers that had none before, and so have to be woken.
-    pub(crate) fn exchange(
-        &self,
-        worker: u16,
-        messages: Vec<Outgoing>,
-        idle: &mut Vec<u16>,
-    ) -> Vec<Outgoing> {
+    /// Queues messages for the workers of their subscribers, which fixes their order. Returns the workers that had
+    /// none before, and so have to be woken.
+    pub(crate) fn queue(&self, messages: Vec<Outgoing>) -> Vec<u16> {
+        let mut idle = Vec::new();
         let mut undelivered = self.undelivered.lock();
         for message in messages {
             let at = usize::from(message.to.worker);
             if undelivered.len() <= at {
                 undelivered.resize_with(at + 1, Vec::new);
             }
-            if undelivered[at].is_empty() && message.to.worker != worker {
+            if undelivered[at].is_empty() {
                 idle.push(message.to.worker);
             }
             undelivered[at].push(message);
         }
-        undelivered.get_mut(usize::from(worker)).map(std::mem::take).unwrap_or_default()
+        idle
+    }
+
+    /// Takes the messages that are queued for a worker.
+    pub(crate) fn take_queued(&self, worker: usize) -> Vec<Outgoing> {
+        self.undelivered.lock().get_mut(worker).map(std::mem::take).unwrap_or_default()
+    }
+
+    /// How many [`Registry::receivers`] there are.
+    pub(crate) fn count_receivers(&self, kind: ChannelKind, channel: &[u8]) -> u64 {
+        let patterns = self.patterns.read();
+        let matching =
+            patterns.iter().filter(|(it, _)| kind == ChannelKind::Channel && glob::matches(it, channel));
+        let by_pattern: usize = matching.map(|(_, subscribers)| subscribers.len()).sum();
+        drop(patterns);
+        self.count(kind, channel) + by_pattern as u64
     }
 
     /// All subscribers, once for each subscription.

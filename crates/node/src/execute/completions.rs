@@ -68,7 +68,12 @@ impl Executor<'_> {
         let mut complete_for = Duration::MAX;
         let mut executed = Executed::default();
         for (partition, state) in &mut states {
+            let before = found.len();
             state.completions.find(requests, &mut found);
+            // With its reply, the client could publish ahead of messages that are still to be recovered.
+            if Completion::all_in(&found[before..]).any(|it| state.has_unpublished(it.attempt)) {
+                return None;
+            }
             complete_for = state.completions.complete_for(self.now).min(complete_for);
             if state.last().epoch != state.primary_epoch {
                 // A replica with further records of a former primary cannot confirm this, so cannot take over.

@@ -1,6 +1,5 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
-use crate::base::Published;
 use crate::base::platform::Ended;
 use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::observation::totals::Totals;
@@ -10,7 +9,6 @@ use crate::shared::clients::pause::PauseScope;
 use crate::shared::notifications::follow_subscribers;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
-use crate::transaction::multi::is_publish;
 use crate::wire::query::{CommandQuery, SubscriptionChange};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
@@ -389,7 +387,7 @@ impl Host for NodeHost<'_> {
         let outgoing = self.shared.registry.receivers(kind, channel, message);
         let receivers = outgoing.len() as u64;
         self.outgoing.extend(outgoing);
-        receivers + self.remote_subscriptions().map_or(0, |remote| remote.receivers(kind, channel))
+        receivers
     }
 
     fn subscribed_names(&self, kind: ChannelKind) -> Vec<Vec<u8>> {
@@ -578,23 +576,11 @@ impl Host for NodeHost<'_> {
 }
 
 impl NodeHost<'_> {
-    /// Runs a command for all nodes, within a script or MULTI, from what this node knows of the others. A
-    /// message for them is added to `published`.
-    pub(crate) fn run_for_all_nodes(
-        &mut self,
-        command: &Command,
-        args: Args<'_>,
-        published: &mut Published,
-        reply: &mut Reply<'_>,
-    ) {
+    /// Runs a command for all nodes, within a script, from what this node knows of the others.
+    pub(crate) fn run_for_all_nodes(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply<'_>) {
         let Run::Nodes { local, .. } = command.run else { unreachable!("the caller has checked its kind") };
         // As outside scripts, a cluster client gets PUBSUB of one node.
         self.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && self.cluster_enabled());
         local(self, args, reply);
-        if let [_, channel, message] = args.as_slice()
-            && is_publish(command)
-        {
-            published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
-        }
     }
 }

@@ -51,12 +51,11 @@ pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
     let mut kept = RecordBuilder::new();
     for effect in all().filter_map(|effect| effect.without(databases)) {
         if let Effect::Transaction { id, record } = effect
-            && let Ok(TransactionRecord { participants, prepared: Some(inner) }) =
+            && let Ok(whole @ TransactionRecord { prepared: Some(inner), .. }) =
                 TransactionRecord::decode(record)
         {
             let mut record = Vec::new();
-            TransactionRecord { participants, prepared: Some(&without(databases, inner)) }
-                .encode(&mut record);
+            TransactionRecord { prepared: Some(&without(databases, inner)), ..whole }.encode(&mut record);
             kept.push(&Effect::Transaction { id, record: &record });
         } else {
             kept.push(&effect);

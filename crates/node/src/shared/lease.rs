@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Default)]
 pub(crate) struct Serving {
     /// The map has no other member: no node could take over, so no lease is needed.
-    pub(super) is_sole_member: AtomicBool,
+    pub(crate) is_sole_member: AtomicBool,
     /// There has been no lease for so long that the quorum must be lost, or out of reach.
     is_cut_off: AtomicBool,
     is_fenced: AtomicBool,

@@ -109,12 +109,16 @@ impl RemoteSubscriptions {
     /// The keyspace events that they can hear. A live worker whose subscriptions are unknown may want any: it has to
     /// learn that its clients have missed some.
     pub(crate) fn audience(&self, map: &ClusterMap, me: NodeId, now: Mono) -> Audience {
+        if self.are_known(map, me, now) { self.audiences.widest() } else { Audience::All }
+    }
+
+    /// Whether every worker of every live node has told its subscriptions, on a link that still lasts.
+    pub(crate) fn are_known(&self, map: &ClusterMap, me: NodeId, now: Mono) -> bool {
         let mut links: BTreeMap<NodeId, usize> = BTreeMap::new();
         self.by_link.values().for_each(|((node, _), _)| *links.entry(*node).or_default() += 1);
         let is_known =
             |node| links.get(&node) == Some(&self.senders.range((node, 0)..=(node, u16::MAX)).count());
-        let are_known = now >= self.telling_until && map.partners_of(me).all(|member| is_known(member.node));
-        if are_known { self.audiences.widest() } else { Audience::All }
+        now >= self.telling_until && map.partners_of(me).all(|member| is_known(member.node))
     }
 
     pub(crate) fn count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
@@ -128,12 +132,6 @@ impl RemoteSubscriptions {
     /// How many get a message that is published on `channel`.
     pub(crate) fn receivers(&self, kind: ChannelKind, channel: &[u8]) -> u64 {
         self.total.receivers(kind, channel)
-    }
-
-    /// The nodes that have such subscribers, with repeats.
-    pub(crate) fn nodes_of(&self, kind: ChannelKind, channel: &[u8]) -> impl Iterator<Item = NodeId> {
-        let links = self.by_link.values().filter(move |(_, counts)| counts.receivers(kind, channel) > 0);
-        links.map(|((node, _), _)| *node)
     }
 }
 

@@ -57,6 +57,11 @@ impl Routing {
         self.map.feature_level() >= cluster::FeatureLevel::V0_2
     }
 
+    /// Whether the messages of a transaction go into a prepare record: see [`crate::transaction::publication`].
+    pub(crate) fn records_messages(&self) -> bool {
+        self.map.feature_level() >= cluster::FeatureLevel::V0_3
+    }
+
     /// The one database in which a transaction locks the keys of a command; `None` for all.
     pub(crate) fn database_to_lock(&self, command: &commands::Command, db: u8) -> Option<u8> {
         let db =

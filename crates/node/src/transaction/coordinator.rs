@@ -64,7 +64,8 @@ impl Coordinator {
             // No lock is released before the last one has been taken.
             (false, 2..) if rounds.takes_more_locks() && !planted("skip-validation") => End::Continue,
             (false, _) => End::Validate,
-            (true, 1) => End::Decide,
+            // Messages are published between the prepare and the release of the locks.
+            (true, 1) if !rounds.has_messages => End::Decide,
             (true, _) => End::Prepare,
         };
         (self.round, self.addressed) = (Some(end), rounds.addressed(end));
@@ -76,7 +77,8 @@ impl Coordinator {
     pub(crate) fn header(&self, rounds: &Rounds, end: End, id: TransactionId) -> Header {
         Header {
             holds_locks: rounds.sent > 0 || self.addressed.len() > 1,
-            has_all_locks: !rounds.takes_locks || end == End::Decide,
+            has_all_locks: !rounds.takes_locks
+                || matches!(end, End::Decide | End::Prepare) && rounds.participants.len() == 1,
             ..Header::of(Kind::Step(end), id)
         }
     }
@@ -104,7 +106,7 @@ impl Coordinator {
                     is_unknown |= !rounds.take_results(at, results, |member, nanos| ran(node, member, nanos));
                     (is_prepared, unchanged) = (!is_committed, unchanged.min(unchanged_for));
                 }
-                Response::Unknown | Response::Votes(_) | Response::Completions(..) => is_unknown = true,
+                Response::Unknown | Response::Votes(..) | Response::Completions(..) => is_unknown = true,
             }
         }
         match end {

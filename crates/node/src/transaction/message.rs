@@ -261,9 +261,11 @@ pub(crate) enum Action {
     RunInParts,
     /// Brings completion records for the last step. Feature level 8.
     Complete,
+    /// Brings the transaction's messages, for a prepare record of the last step. Feature level 9.
+    Publish,
 }
 
-const ACTIONS: [Action; 19] = [
+const ACTIONS: [Action; 20] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -283,6 +285,7 @@ const ACTIONS: [Action; 19] = [
     Action::Part,
     Action::RunInParts,
     Action::Complete,
+    Action::Publish,
 ];
 
 /// An operation without its arguments.
@@ -309,12 +312,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// The [`Action::Complete`] of a transaction. It locks nothing, so its mode carries `has_messages`.
-    pub(crate) fn completing(self, has_messages: bool) -> Operation {
-        Operation { action: Action::Complete, mode: Mode::exclusive_if(has_messages), ..self }
-    }
-
-    /// Of an [`Action::Complete`]: whether its transaction has published messages.
+    /// Of an [`Action::Complete`] of release 0.2.0, whose mode says this: whether its transaction has published messages.
     pub(crate) fn has_messages(&self) -> bool {
         self.mode == Mode::Exclusive
     }
@@ -447,7 +445,8 @@ pub(crate) enum Response<'a> {
         results: &'a [u8],
     },
     Refused(Refused),
-    Votes(Votes),
+    /// With the messages that one of those prepare records has, if any.
+    Votes(Votes, &'a [u8]),
     /// For how long the partitions have missed no completion record, and those that were asked for.
     Completions(Duration, &'a [u8]),
     /// No reply has come, or the replicas have not confirmed it.
@@ -516,8 +515,8 @@ impl Response<'_> {
         [&b"c"[..], &nanos.to_le_bytes(), records].concat()
     }
 
-    pub(crate) fn votes(votes: Votes) -> Vec<u8> {
-        vec![b'v', votes.0]
+    pub(crate) fn votes(votes: Votes, publication: &[u8]) -> Vec<u8> {
+        [&[b'v', votes.0], publication].concat()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Response<'_> {
@@ -531,7 +530,7 @@ impl Response<'_> {
                 let Some((nanos, records)) = rest.split_first_chunk() else { return Response::Unknown };
                 return Response::Completions(Duration::from_nanos(u64::from_le_bytes(*nanos)), records);
             }
-            [b'v', votes] => return Response::Votes(Votes(*votes)),
+            [b'v', votes, publication @ ..] => return Response::Votes(Votes(*votes), publication),
             [b'x', conflict @ ..] => Conflict::decode(conflict).map(Refused::Conflict),
             [b'w', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Waited)),
             [b't', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Changed)),

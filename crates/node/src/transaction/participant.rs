@@ -102,6 +102,8 @@ pub(crate) struct Step {
     completions: Vec<u8>,
     /// Those are logged even if it changes no key.
     has_messages: bool,
+    /// What [`Action::Publish`] has brought.
+    publication: Vec<u8>,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -138,6 +140,7 @@ impl Step {
             request_id: None,
             completions: Vec::new(),
             has_messages: false,
+            publication: Vec::new(),
             shortage: room::Shortage::default(),
             times: SmallVec::new(),
             out: Response::begin(),
@@ -260,6 +263,10 @@ impl Executor<'_> {
             Action::Complete => {
                 step.completions = first.to_vec();
                 step.has_messages = operation.has_messages();
+                return Ok(());
+            }
+            Action::Publish => {
+                step.publication = first.to_vec();
                 return Ok(());
             }
             Action::Undo => return self.undo_branches(step),

@@ -49,6 +49,7 @@ pub(crate) struct Rounds {
     /// Rounds that have been sent.
     pub(crate) sent: u32,
     pub(crate) has_writes: bool,
+    pub(crate) has_messages: bool,
     /// Every participant has to be below `maxmemory`.
     pub(crate) needs_room: bool,
     /// An operation of the next round may take a lock that the transaction does not hold.
@@ -134,7 +135,8 @@ impl Rounds {
         operation.encode(arguments, &mut participant.operations);
         participant.slots.push(Awaited { slot, timer: self.timers.current, member: operation.member });
         self.databases.insert(operation.db);
-        self.uses_time |= !matches!(operation.action, Action::Lock | Action::Clock | Action::Complete);
+        self.uses_time |=
+            !matches!(operation.action, Action::Lock | Action::Clock | Action::Complete | Action::Publish);
         self.queued_bytes += participant.operations.len_bytes() - before;
     }
 

@@ -1,7 +1,9 @@
-//! Which partitions of a node have transactions, and the clock that gives those their age.
+//! Which partitions of a node have transactions, the clock that gives those their age, and whose messages it has shown.
 
 use crate::shared::local_node::LocalNode;
+use crate::transaction::publication::Shown;
 use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::{PartitionId, Wall, planted};
@@ -20,13 +22,20 @@ pub(crate) struct SharedTransactions {
     active: Box<[PartitionBits]>,
     /// How far the clock that gives transactions their age is ahead of the wall clock.
     age_offset_us: AtomicU64,
+    /// Locked while messages are queued, so that a repeated query is not answered before the first has had its effect.
+    pub(crate) shown: Mutex<Shown>,
 }
 
 impl SharedTransactions {
     pub(crate) fn new(node: &Arc<LocalNode>) -> SharedTransactions {
         let active =
             (0..node.config.workers).map(|_| CachePadded::new([const { AtomicU64::new(0) }; _])).collect();
-        SharedTransactions { node: Arc::clone(node), active, age_offset_us: AtomicU64::new(0) }
+        SharedTransactions {
+            node: Arc::clone(node),
+            active,
+            age_offset_us: AtomicU64::new(0),
+            shown: Mutex::default(),
+        }
     }
 
     /// The age of a transaction that begins now, by a hybrid logical clock: it is younger than all that this

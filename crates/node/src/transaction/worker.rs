@@ -15,6 +15,7 @@ mod participant;
 mod patience;
 mod pipeline;
 mod predictions;
+pub(crate) mod publishing;
 mod read_ahead;
 mod recovery;
 pub(crate) mod run_ahead;
@@ -71,6 +72,7 @@ pub(crate) struct Transactions {
     script_ended_at: stdx::Mono,
     script_history: run_ahead::ScriptHistory,
     pub(crate) contended: contended::ContendedKeys,
+    pub(crate) publisher: publishing::Publisher,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
     /// Steps that wait at this participant.
@@ -145,6 +147,7 @@ impl Transactions {
             script_ended_at: stdx::Mono(0),
             script_history: run_ahead::ScriptHistory::default(),
             contended: contended::ContendedKeys::default(),
+            publisher: publishing::Publisher::new(coordinator),
             forgettable: Vec::new(),
             waiting: Vec::new(),
             recovering: BTreeSet::new(),

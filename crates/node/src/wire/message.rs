@@ -105,7 +105,7 @@ pub(crate) struct Correlation {
 /// A one-way message. Those of one worker arrive in order.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Notice {
-    /// Keyspace events and the messages of scripts, as alternating channels and payloads.
+    /// Keyspace events or, below feature level 9, the messages of transactions, as alternating channels and payloads.
     Published { is_shard: bool, messages: Argv },
     /// This incarnation of the receiver may have missed messages.
     Missed { incarnation: u64, channels: Channels },

@@ -6,8 +6,10 @@
 use crate::base::channels::AtRisk;
 use crate::base::{Argv, Invalidation};
 use crate::wire::message::decode::u64_of;
+use crate::wire::publications::Publications;
 use commands::other_nodes::Question;
 use commands::session::ChannelKind;
+use std::sync::Arc;
 use stdx::{NodeId, PartitionId};
 
 const CLIENT: u8 = 0;
@@ -27,6 +29,7 @@ const AT_RISK: u8 = 13;
 const WATCHES: u8 = 14;
 pub(super) const RELAYED_SUBSCRIPTIONS: u8 = 15;
 const KEEP_SCRIPTS: u8 = 16;
+const PUBLISH: u8 = 17;
 
 const RENEWAL_BYTES: usize = 11;
 
@@ -84,6 +87,8 @@ pub(crate) enum Query {
     },
     /// From level 8: the watches that clients still hold.
     Watches(Vec<WatchRenewal>),
+    /// From level 9: answered once the messages have their place in the order of the node.
+    Publish(Arc<Publications>),
 }
 
 /// A subscription has begun or ended.
@@ -163,6 +168,10 @@ impl Query {
                 begin(AT_RISK, &[&worker.to_le_bytes(), &[u8::from(*is_whole)]]);
                 encode_at_risk(channels, out);
             }
+            Query::Publish(publications) => {
+                begin(PUBLISH, &[]);
+                publications.encode(out);
+            }
             Query::Watches(renewals) => {
                 begin(WATCHES, &[&renewals.iter().flat_map(WatchRenewal::encode).collect::<Vec<u8>>()]);
             }
@@ -195,6 +204,7 @@ impl Query {
                 is_whole: flag_of(is_whole)?,
                 channels: decode_at_risk(channels)?,
             },
+            (PUBLISH, fields) => Query::Publish(Arc::new(Publications::decode(fields)?)),
             (WATCHES, [renewals]) => {
                 let (renewals, []) = renewals.as_chunks() else { return None };
                 Query::Watches(renewals.iter().map(WatchRenewal::decode).collect())

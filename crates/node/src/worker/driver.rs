@@ -37,8 +37,8 @@ pub(crate) fn settle(worker: &mut Worker) {
             worker.process(key);
         } else if worker.transaction_runner().start_ready() {
             // Its replies and messages may be ready at once.
-        } else if worker.notify.has_unsent_messages() {
-            worker.sender().send_messages();
+        } else if worker.transactions.publisher.has_unsent() {
+            worker.transactions.publisher.send(&worker.env, &mut worker.queues);
         } else {
             return pass_notes(worker);
         }

@@ -50,8 +50,6 @@ pub(crate) struct Env {
     pub(crate) pressure_due_at: u64,
     /// Clients have read keys of this node's replicas lately, so prefetching those pays.
     pub(super) reads_replicas: bool,
-    /// Until then, a reply of this worker may wait for the messages of its script or MULTI.
-    pub(super) awaits_messages_until: Mono,
     /// Commands on keys wait for the stores of this node's configuration.
     pub(super) is_configuring: bool,
     /// Since when some partition has had no primary.
@@ -80,7 +78,6 @@ impl Env {
             shared_bytes_max: SHARED_BYTES_MIN as usize,
             pressure_due_at: 0,
             reads_replicas: false,
-            awaits_messages_until: Mono::default(),
             outage_since: None,
             is_configuring: shared.node.shortcuts.has(Reason::ConfiguringStores),
             shard_views: Vec::new(),

@@ -2,7 +2,7 @@
 //!
 //! | a command without keys | runs |
 //! |---|---|
-//! | PUBLISH before a keyed command, beside a script, or one of many in its MULTI or pipeline | with the keyed commands, as a script's would |
+//! | PUBLISH | with the keyed commands, as a script's would |
 //! | TIME beside a keyed command or a script, from feature level 8 | the same, so that all share one time |
 //! | any other after the last keyed command | on the client's node, once those have committed |
 //! | one whose place the keyed commands cannot tell (PING, SELECT, FUNCTION LOAD) | the same, at the latest |
@@ -24,9 +24,6 @@ use stdx::{Layout, PartitionId};
 
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
 const WATCH_FAILED_LATE: &[u8] = b"-TRYAGAIN A watched key has changed, so this command was not executed\r\n";
-
-/// So many messages after the last keyed command are sent one by one, with a round trip each.
-const SINGLE_MESSAGES_MAX: usize = 2;
 
 /// The part of a MULTI that runs atomically.
 pub(crate) struct Keyed {
@@ -203,22 +200,14 @@ pub(crate) fn entries_of(
     layout: &Layout,
     keyed: &mut Keyed,
     orders_time: bool,
-    is_in_pipeline_run: bool,
     refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
-    let last_keyed = queue.iter().rposition(|queued| queued.command.run.is_keyed()).unwrap_or(0);
-    let after = || queue[last_keyed..].iter().map(|it| it.command).filter(|it| !it.run.is_keyed());
-    let has_many_messages = after().count() > SINGLE_MESSAGES_MAX && after().all(is_publish);
-    // A script's messages leave from its primary, so a PUBLISH from here could overtake them.
-    let has_scripts = queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_)));
-    let messages_end =
-        if has_scripts || has_many_messages || is_in_pipeline_run { queue.len() } else { last_keyed };
     let has_keys =
         |queued: &Queued| queued.command.run.is_keyed() || matches!(queued.command.run, Run::Script(_));
     let shares_time = orders_time && queue.iter().any(has_keys);
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
-    for (at, Queued { command, db, argv }) in queue.into_iter().enumerate() {
+    for Queued { command, db, argv } in queue {
         let list = argv.slices();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
@@ -228,7 +217,7 @@ pub(crate) fn entries_of(
         }
         let is_shared_time = shares_time && command.has(Properties::READS_CLOCK);
         if !command.run.is_keyed() && !matches!(command.run, Run::Script(_)) && !is_shared_time {
-            if !(at < messages_end && is_publish(command)) {
+            if !is_publish(command) {
                 needs_pause |= !runs_anywhere_in_order(command);
                 drop(list);
                 entries.push(Entry::Here { command, db, argv });

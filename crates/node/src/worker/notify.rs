@@ -2,16 +2,14 @@
 
 mod held_events;
 mod invalidation;
-pub(crate) mod messages;
 mod renames;
 pub(crate) mod tracking;
 mod tracking_table;
 
-use self::messages::HeldReplies;
 use self::renames::Renames;
 use self::tracking::Trackers;
-use crate::base::Published;
 use crate::base::invalidation::Change;
+use crate::base::{Argv, Published};
 use crate::partition::State;
 use crate::worker::clients::Clients;
 use crate::worker::env::Env;
@@ -25,9 +23,10 @@ use commands::events::Event;
 pub(crate) struct Notifications {
     /// Keyspace events of this turn, if enabled.
     events: Vec<Event>,
-    /// Keyspace events and messages published by scripts, for subscribers on other nodes.
-    pub(crate) published: Published,
-    pub(crate) held: HeldReplies,
+    /// The messages of the script or MULTI that runs as one step.
+    published: Published,
+    /// Keyspace events for the other nodes, as alternating channels and payloads.
+    pub(crate) unsent_events: Argv,
     /// Used by the worker that publishes events, which also gets those of other nodes.
     pub(crate) renames: Renames,
     pub(crate) held_events: held_events::HeldEvents,

@@ -1,11 +1,12 @@
 //! The queues of a worker's turn.
 
-use crate::base::{Delivery, IdHasher, Outgoing, Owner, ReplyTo, SlabId};
+use crate::base::{Delivery, IdHasher, Owner, ReplyTo, SlabId};
 use crate::execute::{NodeHost, ReplyRoom};
 use crate::observation::wire::calls::Calls;
 use crate::observation::worker::Observer;
 use crate::partition::{Blocker, State};
 use crate::shared::Mail;
+use crate::shared::message_queue::MessageQueue;
 use crate::wire::Request;
 use crate::wire::query::SubscriptionChange;
 use crate::wire::replica_reads::Ask;
@@ -36,7 +37,7 @@ pub(crate) struct Queues {
     /// Connections to process again.
     pub(super) ready: Vec<SlabId>,
     /// Messages for subscribers on this node.
-    pub(crate) outgoing: Vec<Outgoing>,
+    pub(crate) outgoing: MessageQueue,
     /// Partitions in which locks that this worker waits for were released.
     pub(super) unlocked: Vec<PartitionId>,
     /// Deferred requests are retried before the turn ends.
@@ -142,7 +143,7 @@ impl Queues {
             later,
             is_shard: env.is_shard_for(connection),
             subscription_changes: Some(&mut self.subscription_changes),
-            ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now)
+            ..NodeHost::new(&env.shared, worker, &mut self.outgoing.messages, env.now)
         }
     }
 

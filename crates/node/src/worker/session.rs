@@ -4,6 +4,7 @@ pub(crate) mod multi;
 pub(crate) mod watch;
 
 use crate::base::{Argv, Owner, SlabId};
+use crate::base::{Delivery, ReleasedBy};
 use crate::observation::worker as observe;
 use crate::worker::Worker;
 use crate::worker::clients::monitor::end_monitoring;
@@ -54,14 +55,15 @@ pub(crate) fn run_session(
     // Confirmations of subscriptions are messages, not replies.
     let is_message = command.has(Properties::CONFIRMS_SUBSCRIPTION);
     let discard = connection.discards(mode) && !is_message;
-    let told = if is_message { worker.sender().send_subscription_changes() } else { Vec::new() };
+    let told = if is_message { worker.sender().send_subscription_changes() } else { None };
     if is_late {
         connection.await_reply(true, discard);
-    } else if !told.is_empty() {
+    } else if let Some(told) = told {
         // Once the client has its confirmation, scripts on every node must count it.
         connection.confirmation = Some(reply_to.slot);
         connection.gate(&bytes, 1);
-        worker.queues.fan_outs.push(FanOut::of_confirmation(&worker.env, told, reply_to));
+        let confirmation = (reply_to, Delivery::Released(ReleasedBy::Cluster));
+        worker.queues.fan_outs.push(FanOut::of_confirmation(&worker.env, told, confirmation));
     } else if !discard {
         connection.reply(&bytes);
     }

@@ -1,7 +1,10 @@
 //! A subscriber gets each message once and in order, or is disconnected.
 
+mod transactions;
+
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, fails_with};
+use cluster::{FeatureLevel, MapCommand};
 use std::time::Duration;
 
 const A_WHILE: Duration = Duration::from_millis(300);
@@ -136,10 +139,19 @@ fn a_message_that_no_other_node_knows_of_is_in_doubt() {
     assert!(reply.starts_with("-INDOUBT "), "{reply}");
 }
 
+/// A cluster whose records have no messages yet.
+fn of_previous_level() -> Cluster {
+    let mut cluster = Cluster::settled(Setup { is_upgrading: true, ..Setup::default() });
+    let members = cluster.control.map.incarnations();
+    cluster.commit(&MapCommand::RaiseFeatureLevel { level: FeatureLevel::V0_2, members });
+    cluster.run(A_WHILE);
+    cluster
+}
+
 #[test]
-fn subscribers_are_disconnected_if_a_committed_message_is_lost() {
+fn during_an_upgrade_subscribers_are_disconnected_if_a_committed_message_is_lost() {
     for is_transaction in [false, true] {
-        let mut cluster = Cluster::settled(Setup::default());
+        let mut cluster = of_previous_level();
         let on = |cluster: &Cluster, primary, replica| {
             let mut keys = (0..).map(|number| format!("key{number}"));
             keys.find(|key| cluster.primary_of(key) == primary && cluster.replicas_of(key) == [replica])
@@ -169,8 +181,8 @@ fn subscribers_are_disconnected_if_a_committed_message_is_lost() {
 }
 
 #[test]
-fn subscribers_are_disconnected_if_a_transaction_with_messages_is_in_doubt() {
-    let mut cluster = Cluster::settled(Setup::default());
+fn during_an_upgrade_subscribers_are_disconnected_if_a_transaction_with_messages_is_in_doubt() {
+    let mut cluster = of_previous_level();
     let subscribers = [0, 2].map(|node| subscriber(&mut cluster, node));
     let (publisher, [a, b]) = (cluster.connect(0), [1, 2].map(|node| cluster.key_on(node, "key")));
     cluster.net.stall(1, 0, true);

@@ -245,7 +245,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let mut host = NodeHost {
             script_time_us,
             held: Some(RefCell::new(&mut self.reached.locked)),
-            ..NodeHost::new(shared, reply_to.worker, outgoing, shared.node.clock.mono())
+            ..NodeHost::new(shared, reply_to.worker, &mut outgoing.messages, shared.node.clock.mono())
         };
         self.rules.ask_node(&mut host, db, published, command, args, reply);
         self.ran.databases.insert(*db);

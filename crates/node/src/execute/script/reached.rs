@@ -4,6 +4,7 @@ use super::time::ScriptTime;
 use crate::base::Published;
 use crate::execute::Executor;
 use crate::partition::{Locked, LockedState, Refusal, State};
+use crate::transaction::publication::needs_transaction;
 use crate::wire::Route;
 use smallvec::SmallVec;
 use stdx::PartitionId;
@@ -21,9 +22,7 @@ pub(crate) struct LockSet<'a> {
 /// What a worker has yet to publish.
 struct Untold {
     events: usize,
-    outgoing: usize,
     refused: usize,
-    published: Option<Box<Published>>,
 }
 
 impl LockSet<'_> {
@@ -66,11 +65,7 @@ impl<'a> Executor<'a> {
         let before = is_undoable.then(|| {
             states.iter_mut().for_each(|(_, state)| state.store.begin_new_undo());
             self.held_lookups.get_or_insert_default();
-            let events = self.events.len();
-            let outgoing = self.outgoing.len();
-            let refused = self.refused.len();
-            let published = (!self.published.is_empty()).then(|| Box::new(std::mem::take(self.published)));
-            Untold { events, outgoing, refused, published }
+            Untold { events: self.events.len(), refused: self.refused.len() }
         });
         drop(states);
         let time = if is_undoable { self.begin_script_time() } else { ScriptTime::default() };
@@ -89,20 +84,15 @@ impl<'a> Executor<'a> {
         let time_us = reached.time.read_us();
         let mut states = reached.all();
         let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
-        let has_published = self.published.channels.count + self.published.shards.count > 0;
+        let has_published = !self.published.is_empty();
         let is_spread = states.len() > 1 || has_published;
-        // A request that a failure makes run again must not have sent its messages.
         let is_kept = have_ended
-            && !(has_published && self.request_id.is_some())
+            && !(has_published && needs_transaction(self.shared, self.routing, self.published))
             && !(writes_several && self.shared.needs_prepare()
                 || is_spread && self.has_outrun_readers(&states));
         self.release_lookups(is_kept);
-        if !is_kept {
-            *self.published = Published::default();
-        }
-        if let Some(mut earlier) = before.published {
-            earlier.append(self.published);
-            *self.published = *earlier;
+        if has_published {
+            self.end_messages(is_kept);
         }
         for (_, state) in &mut states {
             if is_kept {
@@ -121,9 +111,17 @@ impl<'a> Executor<'a> {
             return Ok(());
         }
         self.events.truncate(before.events);
-        self.outgoing.truncate(before.outgoing);
         self.refused.truncate(before.refused);
         Err(Refusal::NeedsTransaction)
+    }
+
+    /// Publishes the messages of a request whose partitions are still locked, or drops them.
+    #[inline(never)]
+    fn end_messages(&mut self, is_kept: bool) {
+        let published: Published = std::mem::take(self.published);
+        if is_kept {
+            self.outgoing.publish(self.shared, usize::from(self.reply_to.worker), published.iter());
+        }
     }
 
     /// Locks one more partition for a script.

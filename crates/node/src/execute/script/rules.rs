@@ -3,6 +3,8 @@
 use crate::admit::{self, Entrance, NodeView, NotAdmitted, Source};
 use crate::base::Published;
 use crate::execute::{NodeHost, Prepared};
+use crate::transaction::multi::is_publish;
+use crate::transaction::publication::add_message;
 use crate::users::script_caller::Caller;
 use commands::acl::{Refused, User};
 use commands::session::{Session, SessionCtx};
@@ -13,6 +15,9 @@ use std::sync::Arc;
 
 /// A message waits for the commit, and then passes through links and the outputs of subscribers.
 const MESSAGE_COPIES: u64 = 8;
+/// With the largest message on top of this, all still fit into one record and one frame.
+const MESSAGES_BYTES_MAX: usize = 1 << 30;
+const TOO_MANY_MESSAGES: &str = "ERR one script or transaction cannot publish more than 1 GB of messages";
 
 /// The limits of one run.
 pub(crate) struct Rules {
@@ -98,16 +103,14 @@ impl Rules {
                 run(&mut SessionCtx { session: &mut session, host }, args, reply);
                 *db = session.db;
             }
-            Run::Nodes { .. }
-                if !host
-                    .shared
-                    .memory
-                    .usage
-                    .may_keep_for_commit(published.len_bytes() as u64, MESSAGE_COPIES) =>
-            {
-                reply.error(commands::error::NO_ROOM);
-            }
-            Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
+            Run::Nodes { .. } if !is_publish(command) => host.run_for_all_nodes(command, args, reply),
+            Run::Nodes { .. } => match published.as_bytes().len() {
+                bytes if bytes > MESSAGES_BYTES_MAX => reply.error(TOO_MANY_MESSAGES),
+                bytes if !host.shared.memory.usage.may_keep_for_commit(bytes as u64, MESSAGE_COPIES) => {
+                    reply.error(commands::error::NO_ROOM);
+                }
+                _ => add_message(host.shared, command, args, published, reply),
+            },
             // A script can neither wait nor ask other nodes.
             Run::Connection(op @ (ConnectionOp::Wait | ConnectionOp::WaitAof)) => {
                 match host.shared.durability.parse_wait(op, args) {

@@ -13,6 +13,11 @@ impl Durability {
         self.journal.read().as_ref().is_some_and(|journal| !journal.confirms())
     }
 
+    /// Whether it has one that is synced before them.
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        self.journal.read().as_ref().is_some_and(|journal| journal.confirms())
+    }
+
     /// How far this node's own writes have come; `replicas` counts those that have them in memory.
     pub(crate) fn confirmed_here(&self, wanted: Wanted, replicas: impl FnOnce() -> i64) -> Confirmed {
         let Wanted::Logs { position, .. } = wanted else {

@@ -52,7 +52,7 @@ fn an_error_of_the_link_is_no_refusal() {
     for refused in [conflict, Refused::BehindBlocked(300)] {
         assert_eq!(Response::decode(&Response::refusal(refused)), Response::Refused(refused));
     }
-    assert_eq!(Response::decode(&Response::votes(Votes(5))), Response::Votes(Votes(5)));
+    assert_eq!(Response::decode(&Response::votes(Votes(5), b"m")), Response::Votes(Votes(5), b"m"));
     for bytes in [&b"-INDOUBT x\r\n"[..], b"", b"D1", b"x1"] {
         assert_eq!(Response::decode(bytes), Response::Unknown);
     }

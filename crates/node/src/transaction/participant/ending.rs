@@ -138,12 +138,13 @@ impl Executor<'_> {
     ) -> Executed {
         let id = step.header.id;
         let mut executed = Executed::default();
+        let mut publication = &step.publication[..];
         for (partition, state) in states {
             debug_assert!(
                 participants.contains(partition),
                 "recovery must find every partition that prepares"
             );
-            if state.prepare(id, participants, self.now).is_err() {
+            if state.prepare(id, participants, std::mem::take(&mut publication), self.now).is_err() {
                 break;
             }
             state.invalidate_prepared(id, *partition, self.reply_to);
@@ -254,8 +255,8 @@ impl Executor<'_> {
         }
     }
 
-    /// These partitions' votes on a transaction, and how many commits the reply has to wait for.
-    pub(crate) fn vote(&mut self, id: TransactionId, routes: &[Route]) -> Option<(Votes, u32)> {
+    /// The response with these partitions' votes on a transaction, and how many commits it has to wait for.
+    pub(crate) fn vote(&mut self, id: TransactionId, routes: &[Route]) -> Option<(Vec<u8>, u32)> {
         let mut locked = self.lock(routes).ok()?;
         let mut states = locked.states(routes);
         self.is_primary(routes, &states).ok()?;
@@ -278,9 +279,11 @@ impl Executor<'_> {
                 total.gates += self.gate_last(state);
             }
         }
+        let publication = states.iter().map(|(_, state)| state.publication_of(id)).find(|it| !it.is_empty());
+        let response = Response::votes(votes, publication.unwrap_or_default());
         drop(states);
         let total = self.finish(locked, total);
-        (!total.lease_lost && !cast.contains(&None)).then_some((votes, total.gates))
+        (!total.lease_lost && !cast.contains(&None)).then_some((response, total.gates))
     }
 
     /// Removes outcome records of a partition.

@@ -276,7 +276,8 @@ impl State {
             if branch.is_prepared {
                 let id = branch.id;
                 let participants = self.recorded_participants(id)?;
-                self.prepare(id, &participants, now)?;
+                let publication = self.publication_of(id).to_vec();
+                self.prepare(id, &participants, &publication, now)?;
             }
         }
         Ok(())
@@ -297,13 +298,19 @@ impl State {
         &mut self,
         id: TransactionId,
         participants: &[PartitionId],
+        publication: &[u8],
         now: Mono,
     ) -> Result<(), PartitionStopped> {
         let Some(branch) = self.branches.get_mut(id) else { return Err(self.stop(Violation::MissingBranch)) };
         branch.is_prepared = true;
-        let mut record = Vec::with_capacity(branch.effects.len() + 2 * participants.len() + 3);
-        TransactionRecord { participants: participants.to_vec(), prepared: Some(&branch.effects) }
-            .encode(&mut record);
+        let len = branch.effects.len() + 2 * participants.len() + publication.len() + 7;
+        let mut record = Vec::with_capacity(len);
+        TransactionRecord {
+            participants: participants.to_vec(),
+            prepared: Some(&branch.effects),
+            publication,
+        }
+        .encode(&mut record);
         self.set_record(id, &record);
         self.log(now);
         Ok(())
@@ -352,7 +359,7 @@ impl State {
             // A participant that missed the commit will ask, and would take a missing record for an abort.
             let mut record = Vec::with_capacity(2 * participants.len() + 3);
             if !planted("forget-the-outcome-at-once") {
-                TransactionRecord { participants, prepared: None }.encode(&mut record);
+                TransactionRecord::new(participants, None).encode(&mut record);
             }
             self.set_record(id, &record);
             self.branches.outcomes.push_back((id, now));
@@ -432,6 +439,19 @@ impl State {
     /// The participants of a transaction that has a record here.
     pub(crate) fn participants_of(&self, id: TransactionId) -> Option<Vec<PartitionId>> {
         Some(TransactionRecord::decode(self.store.transaction(id.to_bytes())?).ok()?.participants)
+    }
+
+    /// The messages in a transaction's prepare record, if any ([`crate::transaction::publication`]).
+    pub(crate) fn publication_of(&self, id: TransactionId) -> &[u8] {
+        let record = self.store.transaction(id.to_bytes()).map(TransactionRecord::decode);
+        record.and_then(Result::ok).map_or(&[], |record| record.publication)
+    }
+
+    /// Whether this partition keeps the messages of an attempt, by the number that its completion records have.
+    pub(crate) fn has_unpublished(&self, attempt: u32) -> bool {
+        let mut ids = self.branches.open.iter().map(|branch| branch.id);
+        ids.any(|id| id.sequence as u32 == attempt && !self.publication_of(id).is_empty())
+            && !planted("answer-ahead-of-recovered-messages")
     }
 
     /// Like [`State::participants_of`], for a transaction that must have a record.

@@ -121,7 +121,7 @@ impl Nodes {
             unlocked: &mut Vec::new(),
             events: &mut Vec::new(),
             engine: &mut None,
-            outgoing: &mut Vec::new(),
+            outgoing: &mut Default::default(),
             published: &mut Default::default(),
             refused: &mut Vec::new(),
             reply_room: &mut Default::default(),
@@ -227,7 +227,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn vote(&self, participant: usize) -> Vec<u8> {
-        Response::votes(self.at(participant, |executor, routes| executor.vote(self.id, routes)).unwrap().0)
+        self.at(participant, |executor, routes| executor.vote(self.id, routes)).unwrap().0
     }
 
     fn at<T>(&self, participant: usize, run: impl FnOnce(&mut Executor<'_>, &[Route]) -> T) -> T {

@@ -19,13 +19,13 @@ use crate::transaction::worker::execution::Pause;
 use crate::transaction::worker::group::{Attempt, Effort, Group, Phase};
 use crate::transaction::worker::member::Member;
 use crate::transaction::worker::patience;
+use crate::transaction::worker::publishing::ensure_branch;
 use crate::transaction::worker::scripts::note_script_outcome;
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::wire::Scope;
 use crate::worker::completions::record_read;
 use crate::worker::env::Env;
-use crate::worker::fan_out::FanOut;
-use crate::worker::fan_out::then::{AfterQuery, Commit, Then};
+use crate::worker::fan_out::then::{Commit, Then};
 use crate::worker::notify::tracking::Part;
 use commands::error::{NO_ROOM, TOO_MUCH};
 use protocol::Version;
@@ -108,6 +108,30 @@ impl TransactionRunner<'_> {
         self.drive(key, group, Turn::Decided(decision), self.env.now + SLICE);
     }
 
+    /// Ends a transaction that has waited for its messages. Unless that `is_done`, its participants publish them.
+    pub(super) fn published(&mut self, key: SlabId, is_done: bool) {
+        let Some(mut group) = self.transactions.take_group(key) else { return };
+        self.env.now = self.env.node.clock.mono();
+        self.charge(&group, Cause::CLUSTER);
+        if is_done {
+            self.end_publication(&mut group.attempt, Kind::Commit);
+            let is_prepared = !group.attempt.rounds.participants.is_empty();
+            self.succeed(&mut group, is_prepared);
+        } else {
+            self.abandon(&mut group);
+        }
+        self.transactions.remove_group(key, &mut group);
+    }
+
+    fn end_publication(&mut self, attempt: &mut Attempt, ending: Kind) {
+        let numbers = &mut self.transactions.publisher.numbers;
+        match attempt.publication.take() {
+            Some((id, _)) if ending == Kind::Abandon => numbers.abandon(id),
+            Some((id, _)) => numbers.close(id),
+            None => {}
+        }
+    }
+
     /// Continues a transaction that has yielded or paused; its scripts run until `until`.
     pub(crate) fn resume(&mut self, key: SlabId, until: Mono) {
         if let Some(group) = self.transactions.take_group(key) {
@@ -128,7 +152,13 @@ impl TransactionRunner<'_> {
                 Turn::Plan => self.plan(key, &mut group, until),
                 Turn::Decided(Decision::Plan) => Turn::Plan,
                 Turn::Decided(Decision::Send(end)) => self.send_round(key, &mut group, end),
-                Turn::Decided(Decision::Commit { is_prepared }) => self.succeed(&mut group, is_prepared),
+                Turn::Decided(Decision::Commit { is_prepared }) => {
+                    if !group.attempt.published.is_empty() && self.publish(key, &group.attempt) {
+                        Turn::Wait(Phase::Round)
+                    } else {
+                        self.succeed(&mut group, is_prepared)
+                    }
+                }
                 Turn::Decided(Decision::Abandon) => self.abandon(&mut group),
                 Turn::Decided(Decision::Abort(refused)) | Turn::Retry(refused) => {
                     restarts += 1;
@@ -161,11 +191,18 @@ impl TransactionRunner<'_> {
         if group.attempt.rounds.lacks_room {
             return Turn::Retry(Refused::NoRoom);
         }
+        let has_messages = !group.attempt.published.is_empty();
+        if planned.is_ok() && has_messages {
+            ensure_branch(self.env, group);
+        }
         if planned.is_ok() && needs_completions(group) {
             if group.members.iter().any(|member| is_given_up(member, self.env)) {
                 return self.return_forwarded(group);
             }
             planned = push_completions(group, self.env).then_some(()).ok_or(Pause::Round);
+        }
+        if planned.is_ok() && has_messages {
+            self.prepare_messages(group);
         }
         let Attempt { ref rounds, script_time, before_member, .. } = group.attempt;
         let is_slow = patience::is_long(
@@ -287,7 +324,10 @@ impl TransactionRunner<'_> {
 
     fn abandon(&mut self, group: &mut Group) -> Turn {
         self.env.stat(Counter::InDoubt, group.members.len() as u64);
-        self.sender().report_unsent_messages(&group.attempt.published);
+        if group.attempt.publication.is_none() {
+            // It may commit, and no record has them.
+            self.sender().report_missed_messages(group.attempt.published.iter(), &[]);
+        }
         self.abort(group, Kind::Abandon);
         self.answer_all(group, IN_DOUBT)
     }
@@ -297,9 +337,8 @@ impl TransactionRunner<'_> {
         if is_prepared && !group.attempt.coordinator.awaits_commit {
             self.send_commit(group, Vec::new());
         }
-        self.queues.outgoing.append(&mut group.attempt.outgoing);
         group.attempt.guesses.teach(&mut self.transactions.script_history.predictions, self.env.now);
-        let mut first_reply = self.queues.deliveries.len();
+        let first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             self.count_where_it_ran(member);
             let reply = member.reply(&mut group.attempt.rounds, |statement, spent, reply| {
@@ -322,20 +361,16 @@ impl TransactionRunner<'_> {
         if group.attempt.coordinator.awaits_commit {
             let replies = self.queues.deliveries.drain(first_reply..).collect();
             self.send_commit(group, replies);
-            first_reply = self.queues.deliveries.len();
-        }
-        if !group.attempt.published.is_empty() {
-            self.notify.publish_committed(self.env, self.queues, &group.attempt.published, first_reply);
         }
         Turn::Ended
     }
 
     /// Tells the participants to commit. The `replies` go out when they have.
     fn send_commit(&mut self, group: &Group, replies: Vec<(ReplyTo, Delivery)>) {
-        let Attempt { id, rounds, published, .. } = &group.attempt;
+        let Attempt { id, rounds, .. } = &group.attempt;
         let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
         let partitions = rounds.partitions().collect();
-        let then = Then::Commit(Commit { id: *id, partitions, replies, has_messages: !published.is_empty() });
+        let then = Then::Commit(Commit { id: *id, partitions, replies });
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
         let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
@@ -353,17 +388,11 @@ impl TransactionRunner<'_> {
 
     /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
     pub(crate) fn commit_ended(&mut self, commit: Commit, responses: &[Vec<u8>]) {
-        let Commit { id, partitions, replies, has_messages } = commit;
+        let Commit { id, partitions, replies } = commit;
         if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
             self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
         }
-        if has_messages && !replies.is_empty() {
-            self.sender().send_messages();
-            let nodes = self.env.routing.map.partners_of(self.env.routing.me).map(|member| member.node);
-            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(replies)));
-        } else {
-            self.queues.deliveries.extend(replies);
-        }
+        self.queues.deliveries.extend(replies);
     }
 
     fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
@@ -462,6 +491,7 @@ impl TransactionRunner<'_> {
                 self.transactions.abandon_script(self.env, *script);
             }
         }
+        self.end_publication(&mut group.attempt, kind);
         let rounds = std::mem::take(&mut group.attempt.rounds);
         if rounds.sent > 0 && !group.attempt.coordinator.is_unlocked {
             self.tell_participants(&rounds, Header::of(kind, group.attempt.id));

@@ -117,15 +117,7 @@ impl TransactionRunner<'_> {
         if group.attempt.at < group.members.len() {
             group.cut(group.attempt.at);
         }
-        let attempt = &mut group.attempt;
-        if !attempt.guesses.finish() {
-            return Err(Pause::Round);
-        }
-        if !attempt.published.is_empty() {
-            // After the last round it may commit without this node.
-            self.sender().announce_messages(&attempt.published);
-        }
-        Ok(())
+        if group.attempt.guesses.finish() { Ok(()) } else { Err(Pause::Round) }
     }
 
     fn plan_member(

@@ -1,14 +1,11 @@
 //! Requests that a coordinator runs for other nodes. Their replies go into the prepare records, and so outlive it.
 
-use stdx::Wall;
-
 use crate::base::Completion;
-use crate::transaction::locks::Mode;
+use crate::transaction::Operation;
 use crate::transaction::message::Action;
-use crate::transaction::worker::execution::context_of;
 use crate::transaction::worker::group::Group;
 use crate::transaction::worker::member::Member;
-use crate::transaction::{Conflict, Operation};
+use crate::transaction::worker::publishing::base_of;
 use crate::worker::env::Env;
 
 /// Whether its sender may have been told that it has not run. Only this node has a fence for it until its
@@ -29,34 +26,22 @@ pub(super) fn needs_completions(group: &Group) -> bool {
 
 /// Adds their records to the last round; false if their replies need another round first.
 pub(super) fn push_completions(group: &mut Group, env: &Env) -> bool {
+    let complete = Operation { action: Action::Complete, ..base_of(env, group) };
     let rounds = &mut group.attempt.rounds;
     if rounds.queued_bytes() > 0
         && group.members.iter().any(|it| it.forwarded.is_some() && it.awaits_results())
     {
         return false;
     }
-    let first = &group.members[0];
-    let db = first.statements.first().map_or(0, |it| it.db);
-    let base = Operation { db, ..context_of(first, 0, Mode::Shared, Wall(0), env.now).operation };
     let (mut with_replies, mut without) = (Vec::new(), Vec::new());
     for member in &mut group.members {
-        let Some((id, home)) = member.forwarded.as_deref().map(|(id, routes)| (*id, routes[0].partition))
-        else {
-            continue;
-        };
-        if rounds.participants.is_empty() {
-            // It has only published. Any lock gives it a branch.
-            let lock = Conflict { partition: home, key: id.sender, db: Some(db) };
-            let participant = rounds.include(&env.routing, home);
-            rounds.push_blind(participant, Operation { action: Action::Lock, ..base }, &[&lock.to_bytes()]);
-        }
+        let Some(&(id, _)) = member.forwarded.as_deref() else { continue };
         let reply = member.early_reply(rounds);
         let (attempt, parts) = (group.attempt.id.sequence as u32, rounds.partitions().count() as u16);
         let completion = Completion { attempt, parts, ..Completion::of_write(id, &reply) };
         completion.encode(&mut with_replies);
         Completion { reply: &[], ..completion }.encode(&mut without);
     }
-    let complete = base.completing(!group.attempt.published.is_empty());
     for at in 0..rounds.participants.len() {
         let records = if at == 0 { &with_replies } else { &without };
         rounds.push_blind(at, complete, &[records]);

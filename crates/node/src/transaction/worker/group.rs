@@ -6,7 +6,7 @@
 //! except a conflict, halves it by client, so that no request fails because of another. A group is also cut
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
-use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
+use crate::base::{Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
@@ -15,6 +15,7 @@ use crate::transaction::worker::guesses::Guesses;
 use crate::transaction::worker::member::Member;
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
+use crate::wire::publications::PublicationId;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
@@ -38,7 +39,7 @@ pub(crate) enum Phase {
     Collecting,
     /// A primary, a link or an interpreter.
     BackingOff,
-    /// Its participants.
+    /// Its participants, or the nodes that show its messages.
     Round,
     /// The next time slice for its script.
     Yielded,
@@ -72,9 +73,9 @@ pub(crate) struct Attempt {
     /// How long its scripts have run.
     pub(crate) script_time: Duration,
     pub(crate) guesses: Guesses,
-    /// Messages that its scripts have published; they are sent at commit.
-    pub(crate) outgoing: Vec<Outgoing>,
+    /// Its messages, and those as the last round has brought them to a prepare record.
     pub(crate) published: Published,
+    pub(crate) publication: Option<(PublicationId, Vec<u8>)>,
 }
 
 /// What an attempt has taken up to some point.

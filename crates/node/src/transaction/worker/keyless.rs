@@ -4,11 +4,11 @@
 //! empty reply, on which the worker runs them, and then goes on under a new recipient. They cannot be undone,
 //! so all named keys are locked before the first pause, and an attempt that starts again skips past pauses.
 
-use crate::base::{Delivery, Published, ReplyTo, SlabId};
-use crate::execute::NodeHost;
+use crate::base::{Delivery, ReplyTo, SlabId};
 use crate::transaction::locks::Mode;
 use crate::transaction::message::Action;
 use crate::transaction::plan::Answer;
+use crate::transaction::publication::add_message;
 use crate::transaction::worker::attempts::SLICE;
 use crate::transaction::worker::early_locks::{EarlyLocks, script_time_us};
 use crate::transaction::worker::execution::Pause;
@@ -26,11 +26,6 @@ impl Transactions {
     /// The transaction that pauses for the EXEC with this recipient, if one does.
     pub(crate) fn take_paused(&mut self, exec: ReplyTo) -> Option<SlabId> {
         self.paused.remove(&exec)
-    }
-
-    /// The messages that are to be sent if their transactions commit.
-    pub(crate) fn uncommitted_messages(&self) -> impl Iterator<Item = &Published> {
-        self.groups.keys().into_iter().filter_map(|key| Some(&self.group(key)?.attempt.published))
     }
 }
 
@@ -140,12 +135,10 @@ pub(super) fn plan_without_keys(
     let mut reply = Reply::new(&mut bytes, statement.version);
     match &statement.refusal {
         Some(error) => reply.error(error),
-        None => NodeHost::new(&env.shared, env.worker(), &mut attempt.outgoing, env.now).run_for_all_nodes(
-            statement.command,
-            Args::new(&statement.arguments()),
-            &mut attempt.published,
-            &mut reply,
-        ),
+        None => {
+            let argv = statement.arguments();
+            add_message(&env.shared, statement.command, Args::new(&argv), &mut attempt.published, &mut reply);
+        }
     }
     Ok(Some(Answer::Known(bytes)))
 }

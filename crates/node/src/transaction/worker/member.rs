@@ -6,6 +6,7 @@ use crate::base::{Argv, Owner, ReplyTo};
 use crate::execute::Suspended;
 use crate::observation::wire::calls::Calls;
 use crate::transaction::locks::Mode;
+use crate::transaction::multi::is_publish;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
@@ -209,7 +210,7 @@ impl Member {
             Run::Script(_) | Run::Scan | Run::Connection(ConnectionOp::Sync) => false,
             // Fetching derived keys takes a second round, which needs locks.
             _ if it.command.derives_keys() => !sort::derives_keys(Args::new(&it.arguments())),
-            _ => !it.command.has(Properties::READS_CLOCK),
+            _ => !it.command.has(Properties::READS_CLOCK) && !is_publish(it.command),
         };
         self.watches.is_empty() && !self.has_pauses && !self.writes() && self.statements.iter().all(is_cheap)
     }

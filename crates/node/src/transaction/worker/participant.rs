@@ -161,9 +161,7 @@ impl TransactionRunner<'_> {
             }
             Kind::Query => {
                 let voted = self.local().executor(&meta, reply_to, |executor| executor.vote(id, &routes));
-                return Some(
-                    voted.map_or_else(unavailable, |(votes, gates)| (Response::votes(votes), gates)),
-                );
+                return Some(voted.unwrap_or_else(unavailable));
             }
             Kind::FindCompletions | Kind::OpenRequests => {
                 let taken =

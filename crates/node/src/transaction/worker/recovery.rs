@@ -84,13 +84,20 @@ impl TransactionRunner<'_> {
     }
 
     /// The participants have answered, or will not.
-    pub(crate) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
-        let Recovery { id, routes, is_undecided, .. } = recovery;
+    pub(crate) fn recovery_ended(&mut self, recovery: Box<Recovery>, responses: &[Vec<u8>]) {
+        match resolve(recovery.is_undecided, responses) {
+            Resolution::Publish(publication) => self.republish(recovery, publication),
+            resolution => self.end_recovery(&recovery, resolution),
+        }
+    }
+
+    pub(super) fn end_recovery(&mut self, recovery: &Recovery, resolution: Resolution<'_>) {
+        let Recovery { id, routes, .. } = recovery;
         self.transactions.recovering.remove(id);
         let meta = new_meta(self.env, 0, Version::Resp2);
         let discarded_reply = self.env.discarded_reply();
-        match resolve(*is_undecided, responses) {
-            Resolution::AskAgain => {}
+        match resolution {
+            Resolution::AskAgain | Resolution::Publish(_) => {}
             Resolution::Forget => {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
             }

@@ -141,7 +141,6 @@ impl TransactionRunner<'_> {
         }
         let attempt = &mut group.attempt;
         attempt.at = 0;
-        attempt.outgoing.clear();
         attempt.published = Default::default();
     }
 }

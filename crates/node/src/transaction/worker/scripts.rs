@@ -9,6 +9,7 @@ use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::observation::wire::calls::Calls;
 use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
+use crate::transaction::publication::needs_transaction;
 use crate::transaction::worker::early_locks::{EarlyLocks, script_time_us};
 use crate::transaction::worker::execution::{Context, Pause, planner};
 use crate::transaction::worker::group::Attempt;
@@ -267,8 +268,8 @@ impl TransactionRunner<'_> {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, called.version);
         let next = if !command.run.is_keyed() {
-            let host =
-                NodeHost::new(&self.env.shared, context.reply_to.worker, &mut attempt.outgoing, self.env.now);
+            let outgoing = &mut self.queues.outgoing.messages;
+            let host = NodeHost::new(&self.env.shared, context.reply_to.worker, outgoing, self.env.now);
             let host = &mut NodeHost { script_time_us, ..host };
             script.rules.ask_node(host, &mut script.db, &mut attempt.published, command, args, &mut reply);
             Next::Done(Answer::Known(bytes))
@@ -400,7 +401,12 @@ pub(super) fn note_script_outcome(env: &Env, member: &Member, attempt: &Attempt,
         && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
     {
         let is_remote = attempt.rounds.participants.iter().any(|it| it.node != env.routing.me);
-        let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
+        // Any message makes it prepare, also one that nobody hears.
+        let needed_prepare = was_prepared
+            && (attempt.published.is_empty()
+                || attempt.rounds.partitions().nth(1).is_some()
+                || needs_transaction(&env.shared, &env.routing, &attempt.published));
+        let was_needed = needed_prepare || is_remote || attempt.script_time > INLINE_MAX;
         env.shared.scripts.of(env.index).note_transactional(arg, was_needed);
     }
 }

@@ -158,7 +158,7 @@ impl SplitRead {
                     unchanged = unchanged.min(unchanged_for);
                 }
                 Response::Refused(refused) => return Err(refused),
-                Response::Unknown | Response::Votes(_) | Response::Completions(..) => {}
+                Response::Unknown | Response::Votes(..) | Response::Completions(..) => {}
             }
         }
         if arrays.len() <= responses.len() || env.routing.map.stores().version() != self.stores_version {

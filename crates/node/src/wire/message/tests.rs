@@ -1,9 +1,11 @@
 //! The bytes of every message are pinned, because the previous release shares a cluster with this one.
 
 use super::*;
+use crate::base::Published;
 use crate::base::channels::AtRisk;
 use crate::users::script_caller::CallerDescription;
 use crate::wire::multi::WireCommand;
+use crate::wire::publications::{Progress, Publication, PublicationId, Publications};
 use crate::wire::query::{SubscriptionChange, WatchRenewal};
 use crate::wire::{Envelope, Frame, Route, Scope, frame};
 use commands::Args;
@@ -187,6 +189,17 @@ fn queries_keep_their_bytes() {
     channels.add(Some(NodeId(5)), None);
     let query = Query::AtRisk { worker: 2, is_whole: true, channels };
     check(query, &[&[13], &[2, 0], &[1], b"", b":", b"", b":news", FIVE, b""]);
+    let mut published = Published::default();
+    published.add(ChannelKind::Shard, b"n", b"m");
+    let encoded = Publication::encode(PublicationId { publisher: 5, number: 5 }, &[5], published.as_bytes());
+    let bytes = [FIVE, FIVE, &[1, 0, 0, 0], FIVE, b"\x01\0\0\0s\x01\0\0\0n\x01\0\0\0m"].concat();
+    for (progress, first) in
+        [(None, Vec::new()), (Some(Progress { publisher: 5, next: 5, open: vec![5] }), FIVE.repeat(3))]
+    {
+        let publications = Publications { progress, encoded: Argv::copy_of(&[&encoded]) };
+        assert!(publications.iter().flat_map(Publication::messages).eq(published.iter()));
+        check(Query::Publish(publications.into()), &[&[17], &first, &bytes]);
+    }
     let renewal = WatchRenewal { partition: PartitionId(7), db: 4, key_hash: 5 };
     check(Query::Watches(vec![renewal]), &[&[14], &[&[7, 0, 4], FIVE].concat()]);
 }

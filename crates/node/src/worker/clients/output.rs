@@ -1,7 +1,7 @@
 //! The records of connections, and when their replies and messages are written.
 
 use crate::base::{Counter, Delivery, Outgoing, SlabId, unconfirmed};
-use crate::shared::{ClientRecord, Mail};
+use crate::shared::ClientRecord;
 use crate::worker::clients::Clients;
 use crate::worker::clients::back_pressure::has_too_many_messages;
 use crate::worker::connection::answers::limit_output;
@@ -240,11 +240,7 @@ impl Clients {
 
     /// Hands this worker's messages to the workers of their subscribers, and writes those for its own clients.
     pub(crate) fn show_messages(&mut self, env: &Env, queues: &mut Queues) {
-        let mut idle = Vec::new();
-        let own = env.shared.registry.exchange(env.worker(), std::mem::take(&mut queues.outgoing), &mut idle);
-        for worker in idle {
-            env.node.post(usize::from(worker), Mail::Publish(Vec::new()));
-        }
+        let own = queues.outgoing.exchange(&env.shared, env.index);
         own.iter().for_each(|message| self.show(env, queues, message));
     }
 }

@@ -47,7 +47,7 @@ impl Worker {
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
                 Mail::Events(notice) => self.local().take_notice(&notice),
                 Mail::Publish(outgoing) => {
-                    self.queues.outgoing.extend(outgoing);
+                    self.queues.outgoing.messages.extend(outgoing);
                     self.clients.show_messages(&self.env, &mut self.queues);
                 }
                 Mail::Changes(link, changes) => self.notifier().take_changes(link, &changes),

@@ -1,7 +1,7 @@
 //! The periodic review of `peer::messages_at_risk`.
 
+use crate::base::Published;
 use crate::base::channels::{AtRisk, Channels};
-use crate::base::{Argv, Published};
 use crate::wire::{Message, Notice};
 use crate::worker::Worker;
 use crate::worker::peer::messages_at_risk::has_failed;
@@ -22,19 +22,23 @@ pub(crate) fn review_messages_at_risk(worker: &mut Worker) {
 fn forget_delivered(worker: &mut Worker) -> bool {
     let mut pending = Channels::default();
     let mut is_reporting = false;
-    let mut add = |messages: &Argv| {
-        let channels = messages.iter().step_by(2).filter(|name| database_of_channel(name).is_none());
-        channels.for_each(|name| _ = pending.add(Some(name)));
+    let mut add = |channel: &[u8]| {
+        if database_of_channel(channel).is_none() {
+            pending.add(Some(channel));
+        }
     };
     for message in worker.peers.forwarded() {
         match message {
-            Message::Notice(Notice::Published { messages, .. }) => add(messages),
+            Message::Notice(Notice::Published { messages, .. }) => {
+                messages.iter().step_by(2).for_each(&mut add);
+            }
             Message::Notice(Notice::Missed { .. }) => is_reporting = true,
             _ => {}
         }
     }
-    for Published { channels, shards } in worker.transactions.uncommitted_messages() {
-        [channels, shards].into_iter().for_each(&mut add);
+    if !worker.env.routing.records_messages() {
+        let messages = worker.transactions.uncommitted_messages().flat_map(Published::iter);
+        messages.for_each(|message| add(message.channel));
     }
     let all = &mut worker.peers.announcements.all.0;
     let has_changed = all.remove(&None).unwrap_or_default() != pending;

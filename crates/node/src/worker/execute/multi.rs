@@ -2,12 +2,13 @@
 
 use crate::base::OUT_OF_MEMORY;
 use crate::base::Owner;
-use crate::execute::{Executed, Executor, LockSet, NodeHost, ScriptCall};
+use crate::execute::{Executed, Executor, LockSet, ScriptCall};
 use crate::memory::worker::store_memory::admit_to_store;
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
 use crate::transaction::locks::Mode;
 use crate::transaction::multi::{WirePlan, is_publish};
+use crate::transaction::publication::add_message;
 use crate::users::script_caller::Caller;
 use crate::wire::Route;
 use crate::wire::multi::WireCommand;
@@ -71,9 +72,9 @@ impl LocalRunner<'_> {
         let is_full = has_scripts
             && self.enforcer.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition));
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
-        // A message may have to wait for the replicas, which takes a transaction.
+        // A message that has subscribers may need a transaction.
         let is_undoable = has_scripts || plan.has_messages() || plan.reads_clock();
-        let mut executed = self.executor(meta, reply_to, |executor| {
+        self.executor(meta, reply_to, |executor| {
             executor.together(routes, is_undoable, out, &mut |executor, reached, out| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
@@ -105,9 +106,7 @@ impl LocalRunner<'_> {
                 }
                 Some(keys)
             })
-        })?;
-        executed.gates += self.notify.gate_on_messages(self.env, reply_to);
-        Ok(executed)
+        })
     }
 }
 
@@ -171,9 +170,7 @@ fn run_queued<'a>(
         return Some(ran.databases().map(|db| (db, None)).collect());
     }
     if is_publish(command) {
-        let mut host =
-            NodeHost::new(executor.shared, executor.reply_to.worker, executor.outgoing, executor.now);
-        host.run_for_all_nodes(command, args, executor.published, reply);
+        add_message(executor.shared, command, args, executor.published, reply);
     } else if command.has(commands::Properties::READS_CLOCK) {
         commands::server::reply_time(executor.script_time_us(reached), reply);
     } else {

@@ -39,7 +39,12 @@ impl LocalRunner<'_> {
             }
             Notice::Rename { .. } if self.env.index != PUBLISHER => self.pass_to_publisher(notice.clone()),
             Notice::Rename { mark, db, key } => {
-                self.notify.renames.mark((*db, key.clone()), *mark, self.env.now, &mut self.queues.outgoing);
+                self.notify.renames.mark(
+                    (*db, key.clone()),
+                    *mark,
+                    self.env.now,
+                    &mut self.queues.outgoing.messages,
+                );
             }
         }
     }
@@ -61,7 +66,7 @@ impl LocalRunner<'_> {
             }
             let mut receivers = self.env.shared.registry.receivers(kind, channel, payload);
             receivers.iter_mut().for_each(|outgoing| outgoing.is_remote_event = is_remote_event);
-            self.notify.renames.show(channel, payload, receivers, &mut self.queues.outgoing);
+            self.notify.renames.show(channel, payload, receivers, &mut self.queues.outgoing.messages);
         }
     }
 }

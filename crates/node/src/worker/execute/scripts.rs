@@ -43,10 +43,7 @@ impl LocalRunner<'_> {
         let has_keys = !meta.locations.is_empty() || command.key_positions(args).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
-        let mut executed =
-            self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))?;
-        executed.gates += self.notify.gate_on_messages(self.env, reply_to);
-        Ok(executed)
+        self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
     }
 
     /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.

@@ -1,17 +1,28 @@
 //! The queries that go to several nodes: whom each asks, and for how long.
 
-use crate::base::{Delivery, Invalidation, ReleasedBy, ReplyTo, SlabId};
+use crate::base::{Delivery, Invalidation, ReplyTo, SlabId};
 use crate::wire::Message;
+use crate::wire::publications::Publications;
 use crate::wire::query::{CommandQuery, Query};
 use crate::worker::env::Env;
 use crate::worker::fan_out::then::{AfterQuery, Then};
 use crate::worker::fan_out::{FanOut, Parts};
 use protocol::Version;
+use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 
 /// How long a command waits for a node that it can do without: INFO must answer while one hangs.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// No deadline: a query ends once each node has answered or is declared failed, or this one has no quorum.
+const UNTIL_FAILED: Mono = Mono(u64::MAX);
+
+/// The nodes that are told of a change of subscriptions.
+pub(crate) struct Receivers {
+    pub(crate) nodes: Vec<NodeId>,
+    /// The client would miss messages unless each of them answers, or has failed.
+    pub(crate) is_needed: bool,
+}
 
 impl FanOut {
     pub(crate) fn of_query(
@@ -36,13 +47,17 @@ impl FanOut {
         if question.is_change { FanOut { deadline: env.deadline(), ..fan_out } } else { fan_out }
     }
 
-    /// Waits until these nodes have the changes of subscriptions sent so far.
-    pub(crate) fn of_confirmation(env: &Env, nodes: Vec<NodeId>, reply_to: ReplyTo) -> FanOut {
-        FanOut::of_receipt(
-            env,
-            nodes,
-            AfterQuery::Deliver(vec![(reply_to, Delivery::Released(ReleasedBy::Cluster))]),
-        )
+    /// Holds the `confirmation` of a change of subscriptions until the nodes have all changes sent so far.
+    pub(crate) fn of_confirmation(env: &Env, told: Receivers, confirmation: (ReplyTo, Delivery)) -> FanOut {
+        let fan_out = FanOut::of_receipt(env, told.nodes, AfterQuery::Deliver(vec![confirmation]));
+        if told.is_needed { FanOut { deadline: UNTIL_FAILED, ..fan_out } } else { fan_out }
+    }
+
+    /// Has all nodes, this one too, show the messages of committed transactions. Were a live node given up, it could
+    /// show them after later ones.
+    pub(crate) fn of_publications(env: &Env, query: Publications, after: AfterQuery) -> FanOut {
+        let query = Query::Publish(Arc::new(query));
+        FanOut { deadline: UNTIL_FAILED, ..FanOut::of_query(env, all_nodes(env), query, after) }
     }
 
     /// Waits until these nodes have what this worker has sent them: an empty change of subscriptions follows.
@@ -78,7 +93,7 @@ impl FanOut {
     /// Asks all nodes, this one too, for as long as a WAIT lasts.
     pub(crate) fn of_wait(env: &Env, query: Query, reply_to: ReplyTo) -> FanOut {
         FanOut {
-            deadline: Mono(u64::MAX),
+            deadline: UNTIL_FAILED,
             ..FanOut::of_query(env, all_nodes(env), query, AfterQuery::Wait(reply_to))
         }
     }

@@ -53,8 +53,6 @@ pub(crate) struct Commit {
     pub(crate) partitions: Vec<PartitionId>,
     /// The replies that wait for it.
     pub(crate) replies: Vec<(ReplyTo, Delivery)>,
-    /// Whether they then wait until the other nodes have the transaction's messages.
-    pub(crate) has_messages: bool,
 }
 
 /// What has waited for the answers to a query.
@@ -65,8 +63,12 @@ pub(crate) enum AfterQuery {
     Script { request: Request, reply_to: ReplyTo, deadline: Mono },
     /// The EXEC of this connection goes on.
     Exec(SlabId),
-    /// Replies go out: the confirmation of a subscription, or those of requests that have published.
+    /// Replies go out, such as the confirmation of a subscription.
     Deliver(Vec<(ReplyTo, Delivery)>),
+    /// These transactions have published their messages, and release their locks.
+    Published(Vec<SlabId>),
+    /// The same for one whose coordinator is gone.
+    Republished(Box<Recovery>),
     /// A PUBLISH that has reached no other node is answered, or is in doubt.
     Publish { reply_to: ReplyTo, reply: Vec<u8> },
     /// A tracking client learns if an invalidation has not reached the connection that it redirects to.

@@ -1,9 +1,9 @@
 //! Messages and keyspace events that are lost with the node that should have sent them. Their subscribers are
 //! disconnected, as those of a failed Redis are, and other subscribers are left alone.
 //!
-//! A worker tells all nodes the channels of the messages that it has yet to deliver: those of scripts and
-//! transactions, ahead of their records, and those that some node has missed, ahead of PUBLISH's reply. It
-//! takes that back once they have arrived. If its node fails meanwhile, the others report them as missed.
+//! A worker tells all nodes the channels of the messages that some node has missed, ahead of PUBLISH's reply. It takes
+//! that back once that node knows. If its own node fails meanwhile, the others report them as missed. Below feature
+//! level 9 it does the same for the messages of a transaction, which no record keeps.
 //!
 //! Keyspace events are not announced: any write may have one. The failure of a primary disconnects all their
 //! subscribers.

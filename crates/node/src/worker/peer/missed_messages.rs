@@ -95,7 +95,7 @@ pub(crate) fn take_missed(env: &Env, incarnation: u64, channels: &Channels) {
 }
 
 /// Disconnects the subscribers of these channels, where `None` stands for all.
-pub(super) fn disconnect_subscribers_of<'a>(env: &Env, channels: impl Iterator<Item = Option<&'a [u8]>>) {
+pub(crate) fn disconnect_subscribers_of<'a>(env: &Env, channels: impl Iterator<Item = Option<&'a [u8]>>) {
     let registry = &env.shared.registry;
     let mut subscribers = Vec::new();
     for channel in channels {

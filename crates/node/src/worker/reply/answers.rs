@@ -52,6 +52,10 @@ pub(super) fn take_answers(
             }
         }
         AfterQuery::Deliver(deliveries) => worker.queues.deliveries.extend(deliveries),
+        AfterQuery::Published(keys) => worker.transaction_runner().messages_published(&keys, query, &answers),
+        AfterQuery::Republished(recovery) => {
+            worker.transaction_runner().messages_republished(&recovery, query, &answers);
+        }
         AfterQuery::Publish { reply_to, reply } => {
             // No node could report the gap if this node failed.
             let is_alone = answers.replies.is_empty() && !answers.silent.is_empty();

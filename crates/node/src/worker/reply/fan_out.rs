@@ -55,7 +55,7 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Round(transaction) => return worker.transaction_runner().round_ended(transaction, &parts),
         Then::SplitRead(read) => return worker.transaction_runner().split_read_ended(read, &parts),
         Then::Commit(commit) => return worker.transaction_runner().commit_ended(commit, &parts),
-        Then::Recovery(recovery) => return worker.transaction_runner().recovery_ended(&recovery, &parts),
+        Then::Recovery(recovery) => return worker.transaction_runner().recovery_ended(recovery, &parts),
         Then::Doubts(asked) => return resolve_doubts(worker, &asked, &parts),
         Then::Backup { connection, from } => {
             return with_feeder(worker, |it| {

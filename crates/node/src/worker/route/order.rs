@@ -75,14 +75,6 @@ pub(crate) fn would_overtake(
         true => path_of_multi(peers, env, connection),
         false => path_of(peers, env, connection.session.db, command, args),
     };
-    // The messages of a script that has run here may still be on their way to other nodes.
-    if connection.gated > 0
-        && env.now < env.awaits_messages_until
-        && (is_exec || is_routed && matches!(command.run, Run::Script(_)))
-        && matches!(path(), Path::Link(_) | Path::Partitions)
-    {
-        return true;
-    }
     if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
         return false;
     }

@@ -3,6 +3,7 @@
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo};
 use crate::shared::Mail;
 use crate::shared::notifications::follow_subscribers;
+use crate::transaction::worker::publishing::show_publications;
 use crate::wire::query::{Query, SubscriptionChange};
 use crate::worker::Worker;
 use crate::worker::execute::watch::renew_watches;
@@ -33,6 +34,12 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
         Query::Watches(renewals) => {
             renew_watches(&worker.env, renewals);
             reply.ok();
+        }
+        Query::Publish(publications) => {
+            // An empty answer has the query repeated.
+            if show_publications(&worker.env, &mut worker.queues, publications) {
+                reply.ok();
+            }
         }
         Query::KeyCounts => shared.telemetry.count_keys().encode(&mut reply),
         Query::Confirmed => shared.durability.confirmed_so_far(&shared.node).encode(&mut reply),

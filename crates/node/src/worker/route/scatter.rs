@@ -68,10 +68,6 @@ pub(super) fn scatter_nodes(
         local(&mut host, args, &mut Reply::new(out, meta.version));
         return Outcome::Ready;
     }
-    if worker.notify.has_unsent_messages() {
-        // A PUBLISH must not overtake the messages of its client's earlier scripts.
-        worker.sender().send_messages();
-    }
     let meta = Meta { scope: Scope::Node, ..*meta };
     if worker.env.routing.has_absent {
         worker.peers.note_missed_by_absent(&worker.env, &meta.request(args).into());

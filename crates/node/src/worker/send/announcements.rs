@@ -1,7 +1,7 @@
 //! Tells other nodes which channels may lose messages (`peer::messages_at_risk`), and which have.
 
 use crate::base::channels::Channels;
-use crate::base::{Delivery, Published, ReplyTo, SlabId};
+use crate::base::{Delivery, Published, PublishedMessage, ReplyTo, SlabId};
 use crate::wire::query::Query;
 use crate::wire::{Message, Notice};
 use crate::worker::fan_out::FanOut;
@@ -12,11 +12,11 @@ use cluster::FeatureLevel;
 use stdx::NodeId;
 
 impl Sender<'_> {
-    /// Announces the channels of messages that are about to be sent, if other nodes have subscribers.
+    /// Below feature level 9: announces the channels of a transaction's messages, if other nodes have subscribers.
     pub(crate) fn announce_messages(&mut self, messages: &Published) {
         let remote = self.env.shared.remote_subscriptions.read();
-        for (_, channel) in messages.names().filter(|(kind, name)| remote.receivers(*kind, name) > 0) {
-            self.peers.announcements.add(None, Some(channel));
+        for message in messages.iter().filter(|it| remote.receivers(it.kind, it.channel) > 0) {
+            self.peers.announcements.add(None, Some(message.channel));
         }
         drop(remote);
         self.announce_new_channels();
@@ -60,12 +60,19 @@ impl Sender<'_> {
         links
     }
 
-    /// Reports the messages of a transaction in doubt as missed: it may commit, and they are never sent.
-    pub(crate) fn report_unsent_messages(&mut self, messages: &Published) {
-        let mut channels = Channels::default();
-        messages.names().for_each(|(_, name)| _ = channels.add(Some(name)));
-        for member in self.env.routing.map.members.values().filter(|member| !member.is_witness()) {
-            self.peers.report_missed(self.env, member.node, &channels);
+    /// Reports messages as missed by all nodes but those that they have `reached`.
+    pub(crate) fn report_missed_messages<'a>(
+        &mut self,
+        messages: impl Iterator<Item = PublishedMessage<'a>>,
+        reached: &[NodeId],
+    ) {
+        let members = self.env.routing.map.members.values();
+        let mut others = members.filter(|it| !it.is_witness() && !reached.contains(&it.node)).peekable();
+        if others.peek().is_some() {
+            let mut channels = Channels::default();
+            messages.for_each(|message| _ = channels.add(Some(message.channel)));
+            others.for_each(|member| self.peers.report_missed(self.env, member.node, &channels));
+            self.announce_new_channels();
         }
     }
 

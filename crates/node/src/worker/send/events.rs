@@ -2,15 +2,12 @@
 //!
 //! While a client can hear command events, every write takes the general path, and its effects are always encoded. One
 //! worker per node publishes all events, to keep them in order: those of a turn go to each node in one
-//! request. Messages from scripts are sent the same way, but by the worker that ran the script.
+//! request.
 
-use crate::base::SlabId;
+use crate::base::{Argv, Published, SlabId};
 use crate::shared::Mail;
 use crate::wire::message::RenameMark;
 use crate::wire::{Message, Notice};
-use crate::worker::fan_out::FanOut;
-use crate::worker::fan_out::then::AfterQuery;
-use crate::worker::notify::messages::HeldReplies;
 use crate::worker::request::{Routes, log_denial};
 use crate::worker::send::Sender;
 use cluster::FeatureLevel;
@@ -85,7 +82,7 @@ impl Sender<'_> {
 
     /// Shows the events that have waited too long for the other half of a rename.
     pub(crate) fn time_out_renames(&mut self) {
-        self.notify.renames.time_out(self.env.now, &mut self.queues.outgoing);
+        self.notify.renames.time_out(self.env.now, &mut self.queues.outgoing.messages);
     }
 
     fn publish_event(&mut self, event: &Event, events: Events) {
@@ -99,9 +96,10 @@ impl Sender<'_> {
         }
         event.messages(events, &mut |channel, message| {
             let receivers = self.env.shared.registry.receivers(ChannelKind::Channel, channel, message);
-            self.notify.renames.show(channel, message, receivers, &mut self.queues.outgoing);
+            self.notify.renames.show(channel, message, receivers, &mut self.queues.outgoing.messages);
             if is_for_all {
-                self.notify.published.add(false, channel, message);
+                self.notify.unsent_events.push(channel);
+                self.notify.unsent_events.push(message);
             }
         });
         if let Some(id) = rename_id.filter(|_| event.is_rename_from()) {
@@ -115,22 +113,18 @@ impl Sender<'_> {
             (event.db, event.key.clone()),
             mark,
             self.env.now,
-            &mut self.queues.outgoing,
+            &mut self.queues.outgoing.messages,
         );
         self.send_published();
         self.tell_nodes(Notice::Rename { mark, db: event.db, key: event.key.clone() });
     }
 
-    /// Sends the events and messages that have been collected for the other nodes.
+    /// Sends the events that have been collected for the other nodes.
     #[inline]
     fn send_published(&mut self) {
-        for is_shard in [false, true] {
-            let published = &mut self.notify.published;
-            let messages = if is_shard { &mut published.shards } else { &mut published.channels };
-            if messages.count > 0 {
-                let messages = std::mem::take(messages);
-                self.tell_nodes(Notice::Published { is_shard, messages });
-            }
+        if self.notify.unsent_events.count > 0 {
+            let messages = std::mem::take(&mut self.notify.unsent_events);
+            self.tell_nodes(Notice::Published { is_shard: false, messages });
         }
     }
 
@@ -142,26 +136,24 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends the pending events and messages, then asks for the confirmations that replies wait for.
+    /// Sends the pending events, and the channels that have come to be at risk.
     #[inline]
     pub(crate) fn send_messages(&mut self) {
-        if self.notify.has_unsent_messages() {
-            self.send_script_messages();
-        } else {
-            self.publish_events();
-        }
+        self.publish_events();
         self.announce_new_channels();
     }
 
-    #[inline(never)]
-    fn send_script_messages(&mut self) {
-        let messages = std::mem::take(&mut self.notify.published);
-        self.announce_messages(&messages);
-        self.notify.published = messages;
-        self.publish_events();
-        let HeldReplies { deliveries, nodes, .. } = std::mem::take(&mut self.notify.held);
-        if !deliveries.is_empty() {
-            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(deliveries)));
+    /// Below feature level 9: sends a committed transaction's messages, which no record keeps.
+    pub(crate) fn tell_messages(&mut self, published: &Published) {
+        for kind in [ChannelKind::Channel, ChannelKind::Shard] {
+            let mut messages = Argv::default();
+            for message in published.iter().filter(|it| it.kind == kind) {
+                messages.push(message.channel);
+                messages.push(message.payload);
+            }
+            if messages.count > 0 {
+                self.tell_nodes(Notice::Published { is_shard: kind == ChannelKind::Shard, messages });
+            }
         }
     }
 }

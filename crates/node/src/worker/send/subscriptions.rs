@@ -3,6 +3,7 @@
 use crate::base::SlabId;
 use crate::wire::Message;
 use crate::wire::query::{Query, SubscriptionChange};
+use crate::worker::fan_out::queries::{Receivers, partners};
 use crate::worker::peer::PeerLinks;
 use crate::worker::send::Sender;
 use stdx::NodeId;
@@ -29,11 +30,11 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends the queued changes; returns the nodes that they went to.
+    /// Sends the queued changes; returns the nodes whose receipt their confirmation waits for.
     #[inline]
-    pub(crate) fn send_subscription_changes(&mut self) -> Vec<NodeId> {
+    pub(crate) fn send_subscription_changes(&mut self) -> Option<Receivers> {
         if self.queues.subscription_changes.is_empty() {
-            return Vec::new();
+            return None;
         }
         let changes = std::mem::take(&mut self.queues.subscription_changes);
         let mut nodes = Vec::new();
@@ -41,7 +42,10 @@ impl Sender<'_> {
             self.tell(link, Message::Query(Query::Subscriptions(changes.clone())));
             nodes.push(node);
         }
-        nodes
+        // A node that does not know of a subscriber drops its messages. Without a quorum, none would be declared failed.
+        let is_needed = changes.iter().any(|it| it.has_begun) && !self.env.node.serving.is_cut_off();
+        let nodes = if is_needed { partners(self.env).collect() } else { nodes };
+        (!nodes.is_empty()).then_some(Receivers { nodes, is_needed })
     }
 
     fn all_subscriptions(&self) -> Vec<SubscriptionChange> {

@@ -17,7 +17,6 @@ use crate::wire::{Request, Scope};
 use crate::worker::Worker;
 use crate::worker::clients::monitor::begin_monitoring;
 use crate::worker::connection::answers::answer;
-use crate::worker::connection::order::Grouping;
 use crate::worker::connection::order::Path;
 use crate::worker::connection::order::Sent;
 use crate::worker::connection::{Connection, Fetch, Transaction, end_transaction};
@@ -120,14 +119,8 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
     let mut keyed = Keyed::new(&watches, layout, caller);
     let refusal =
         |db, command: &Command, args: Args<'_>| refusal_in_exec(&worker.env, connection, db, command, args);
-    let entries = entries_of(
-        transaction.queue,
-        layout,
-        &mut keyed,
-        worker.env.routing.orders_time(),
-        connection.grouping == Grouping::On,
-        refusal,
-    );
+    let entries =
+        entries_of(transaction.queue, layout, &mut keyed, worker.env.routing.orders_time(), refusal);
     // A command that names no keys after all runs anywhere.
     if keyed.partitions.is_empty() && keyed.commands > 0 {
         keyed.partitions.push(any_partition(&worker.env));

@@ -23,7 +23,7 @@ fn a_new_primary_with_a_corrupt_record_stops_that_partition_and_replicates_nothi
         let mut record = Vec::new();
         if has_header {
             let participants = vec![cluster.partition_of(&key)];
-            TransactionRecord { participants, prepared: Some(b"") }.encode(&mut record);
+            TransactionRecord::new(participants, Some(b"")).encode(&mut record);
         }
         record.extend_from_slice(b"\xffrubbish");
         damage(&cluster, replica, &key, &Effect::Transaction { id: [7; 16], record: &record });

@@ -106,7 +106,10 @@ fn no_message_overtakes_a_confirmation_that_waits_for_a_silent_node() {
         cluster.call(a, hello);
         cluster.nodes[2].paused = true;
         block(&mut cluster, a, "SUBSCRIBE news");
-        cluster.check(b, &format!("{CALL} 0 PUBLISH news hello"), "(1)");
+        cluster.send(b, &format!("{CALL} 0 PUBLISH news hello"));
+        cluster.run(MOMENT);
+        cluster.fail_over(2);
+        assert_eq!(text(&cluster.wait(b)), "(1)");
         assert_eq!(text(&cluster.wait(a)), "[\"subscribe\" \"news\" (1)]");
         assert_eq!(text(&cluster.wait(a)), "[\"message\" \"news\" \"hello\"]");
     }

@@ -10,13 +10,14 @@ use crate::worker::clients::wait::answer_wait;
 use crate::worker::connection::refresh_record;
 use crate::worker::exec_plan::ExecPlan;
 use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::queries::Receivers;
 use crate::worker::fan_out::then::{AfterQuery, Then};
 use crate::worker::route::fan_out::route_part;
 use crate::worker::route::notes::pass_notes;
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use protocol::{Reply, Version};
-use stdx::{Mono, NodeId};
+use stdx::Mono;
 
 /// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
 pub(crate) fn finish_exec(
@@ -67,8 +68,7 @@ fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version:
                 return worker.queues.fan_outs.push(FanOut::of_question(&worker.env, query, then));
             }
             if command.has(Properties::CONFIRMS_SUBSCRIPTION)
-                && let told = worker.sender().send_subscription_changes()
-                && !told.is_empty()
+                && let Some(told) = worker.sender().send_subscription_changes()
             {
                 return await_receipt(worker, plan, reply_to, version, told, reply);
             }
@@ -120,7 +120,7 @@ fn await_receipt(
     mut plan: ExecPlan,
     exec: ReplyTo,
     version: Version,
-    told: Vec<NodeId>,
+    told: Receivers,
     reply: Vec<u8>,
 ) {
     plan.running = None;
@@ -129,7 +129,7 @@ fn await_receipt(
     }
     let op = worker.fan_outs.begin(exec, version, Then::Exec(plan), 1);
     let part = (worker.env.reply_to(Owner::FanOut(op), 0), Delivery::Bytes(reply));
-    worker.queues.fan_outs.push(FanOut::of_receipt(&worker.env, told, AfterQuery::Deliver(vec![part])));
+    worker.queues.fan_outs.push(FanOut::of_confirmation(&worker.env, told, part));
 }
 
 /// Reports a command as those with keys are. `reply` is empty if it is still to come.
