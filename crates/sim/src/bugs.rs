@@ -130,6 +130,18 @@ pub const BUGS: &[Bug] = &[
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
     },
+    Bug {
+        name: "release-the-locks-before-publishing",
+        what: "a primary commits at once, and the messages follow",
+    },
+    Bug {
+        name: "recover-without-messages",
+        what: "a participant commits for a coordinator, and publishes nothing",
+    },
+    Bug {
+        name: "show-messages-again",
+        what: "a node shows the messages of a transaction whenever they arrive",
+    },
     Bug { name: "drop-the-slow-replica", what: "the only replica is dropped because it is busy" },
     Bug {
         name: "purge-before-the-snapshot",

@@ -27,6 +27,7 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
             _ => Compression::No,
         },
         documents: Some(documents),
+        has_subscribers: true,
         is_persistent: has("log"),
         syncs_every_second: value("log") == "everysec",
         takes_snapshots: has("snapshots"),

@@ -68,6 +68,7 @@ fn simulate(setup: Setup) -> Report {
         in_doubt: world.clients.in_doubt,
         multi_key: world.multi_key.workloads.figures().clone(),
         timed: world.multi_key.timed.figures,
+        messages: world.pubsub.checker.heard(),
         anomalies: found.iter().map(|violation| violation.anomaly).collect(),
         replica_reads: world.machines.iter().map(crate::machine::Machine::replica_reads).sum(),
         faults: world.faults,
@@ -145,6 +146,7 @@ fn random_faults(world: &mut World) -> Result<(), String> {
     world.repair_all();
     world.start_missing(usize::MAX);
     heal(world)?;
+    world.audit_messages();
     if world.setup.is_persistent || world.setup.takes_snapshots {
         world.outage(&backups)?;
         heal(world)?;

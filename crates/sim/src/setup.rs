@@ -72,6 +72,8 @@ pub struct Setup {
     pub skews_clocks: bool,
     /// Pipelines keep their order, and some are long enough to share a transaction.
     pub has_strict_pipelines: bool,
+    /// Further clients publish in transactions, and subscribe.
+    pub has_subscribers: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// Each node's memory limit is up to twice the least.
@@ -126,6 +128,7 @@ impl Setup {
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
+            has_subscribers: false,
             one_slot_share: 0.1,
             has_unequal_limits: false,
             has_single_failures: false,
@@ -178,6 +181,8 @@ pub struct Report {
     pub multi_key: workload::Figures,
     /// What the time workload did.
     pub timed: workload::TimeFigures,
+    /// Messages that subscribers have got.
+    pub messages: u64,
     /// The kinds of violations that their checkers found.
     pub anomalies: BTreeSet<workload::Anomaly>,
     /// Faults that were made.

@@ -17,6 +17,7 @@ pub(crate) mod message_queue;
 mod multi_key;
 pub(crate) mod outage;
 mod skew;
+mod subscribers;
 mod verdict;
 
 use self::clients::Clients;
@@ -77,6 +78,8 @@ pub(crate) enum Event {
     Burst { repeats: bool },
     /// One of them sends what it has to send.
     MultiKeyClient(usize),
+    /// A publisher does the same.
+    Publisher(usize),
     /// Something breaks, or is repaired.
     Fault,
     /// The standby runs, and bytes move to it and into backups.
@@ -107,6 +110,7 @@ pub(crate) struct World {
     pub(crate) messages: MessageQueue,
     pub(crate) clients: Clients,
     pub(crate) multi_key: MultiKeyClients,
+    pub(crate) pubsub: subscribers::MessageClients,
     pub(crate) invariants: Invariants,
     /// The clients of a run that drives them itself, and the replies that they have yet to take.
     pub(crate) loaders: Vec<(connection::Connection, Vec<protocol::Value>)>,
@@ -149,6 +153,7 @@ impl World {
             messages: MessageQueue::default(),
             clients: Clients::new(setup.clients + setup.readers, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
+            pubsub: subscribers::MessageClients::new(setup.seed),
             invariants: Invariants::default(),
             loaders: Vec::new(),
             client_output: None,
@@ -205,6 +210,7 @@ impl World {
             Event::Client(session) => self.client(session),
             Event::Burst { repeats } => self.burst(repeats),
             Event::MultiKeyClient(number) => self.multi_key_client(number),
+            Event::Publisher(number) => self.publish(number),
             Event::Fault => self.fault(),
             Event::Followers => self.step_followers(),
         }
@@ -302,6 +308,7 @@ impl World {
             }
             self.answered(place, key, &bytes, closes);
             self.multi_key_answered(place, key, &bytes, closes);
+            self.pubsub_answered(place, key, &bytes, closes);
             if let Some(output) = &mut self.client_output {
                 output.push((place, key, bytes, closes));
             }
@@ -402,6 +409,7 @@ impl World {
         self.lose_links(node);
         self.lose_clients(node);
         self.lose_multi_key_clients(node);
+        self.pubsub.lose_node(node);
     }
 
     /// Stops a node's workers. Some have just read the clock, and will then read what arrives meanwhile.

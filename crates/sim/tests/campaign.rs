@@ -1,6 +1,7 @@
 //! The simulator in short: no seed violates anything.
 
-use sim::{Options, Setup, run};
+use sim::{Bug, Options, Setup, run, run_with};
+use workload::Anomaly;
 
 /// Seeds of the short pass.
 const SEEDS: u64 = 12;
@@ -32,6 +33,24 @@ fn no_write_is_lost_and_no_read_is_stale() {
         answered > 100 * SEEDS as usize && crashes > SEEDS as usize / 2,
         "{answered} answers, {crashes} crashes"
     );
+}
+
+#[test]
+fn subscribers_get_messages_once_and_in_order() {
+    let setup = |seed| Setup { has_subscribers: true, ..Setup::of_seed(seed, NODES) };
+    let mut messages = 0;
+    for seed in 0..SEEDS / 2 {
+        let report = run(setup(seed));
+        assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
+        messages += report.messages;
+    }
+    assert!(messages > 10 * SEEDS, "{messages} messages");
+    for (name, anomaly) in
+        [("recover-without-messages", Anomaly::LostMessage), ("show-messages-again", Anomaly::WrongMessage)]
+    {
+        let finds = |seed| run_with(setup(seed), Some(&Bug { name, what: "" })).anomalies.contains(&anomaly);
+        assert!((0..100).any(finds), "{name}");
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //!   older than an answered invalidation. It has keys of its own, and no groups.
 //! - [`Documents`]: values that fill the memory, and searches for them. A driver runs it by itself.
 //! - [`ExactlyOnce`]: counters and jobs of clients that never retry. A driver runs it by itself.
+//! - [`Messages`]: transactions that publish, and their subscribers. A driver runs it by itself.
 //! - [`Timed`]: store `TIME`, and watch keys expire, under skewed clocks. A driver runs it by itself.
 //!
 //! A driver owns connections and time. It asks [`Workloads`] for a client's next commands, sends them as one
@@ -30,6 +31,7 @@ mod exactly_once;
 mod figures;
 mod generic;
 mod group;
+mod messages;
 mod operation;
 mod options;
 mod request;
@@ -43,6 +45,7 @@ pub use exactly_once::ExactlyOnce;
 pub use figures::{CacheFigures, Figures, held_by_transactions};
 pub use generic::multi_key_commands;
 pub use group::{KeyGroup, Workload};
+pub use messages::Messages;
 pub use operation::{Client, CommandLine, Operation};
 pub use options::{OPTIONS, Options};
 pub use request::load_library;

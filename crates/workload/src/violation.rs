@@ -44,6 +44,10 @@ pub enum Anomaly {
     LostDocument,
     /// A document is found that was refused, or seen gone.
     RevivedDocument,
+    /// A message arrives twice, after a later one, or although its transaction has not committed.
+    WrongMessage,
+    /// A subscriber misses a message and stays connected.
+    LostMessage,
     /// A reply that the request must never get.
     UnexpectedReply,
 }
@@ -86,6 +90,8 @@ impl fmt::Display for Anomaly {
             Anomaly::Revived => "expired key found again",
             Anomaly::ExpiredEarly => "key expired early",
             Anomaly::ExpiredInScript => "key expired within a script",
+            Anomaly::WrongMessage => "wrong message",
+            Anomaly::LostMessage => "lost message",
             Anomaly::UnexpectedReply => "unexpected reply",
         })
     }

@@ -20,6 +20,7 @@ impl World {
             self.multi_key.workloads.note_eviction(&name, self.now);
             self.multi_key.documents.note_eviction(&key);
             self.multi_key.timed.note_eviction(&name);
+            self.pubsub.checker.note_eviction(&name);
         }
     }
 

@@ -88,6 +88,7 @@ impl World {
         if self.invariants.newest.version != known.version {
             let changes = changes(&known, &self.invariants.newest);
             self.log_event(&changes);
+            self.note_failed_subscribers();
             if !self.setup.waits_for_replicas
                 && self.invariants.newest.members.values().any(|it| !it.is_alive())
             {

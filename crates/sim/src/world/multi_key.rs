@@ -148,6 +148,9 @@ impl World {
             let node = self.random.below(self.machines.len() as u64) as usize;
             self.skew(node);
         }
+        if self.setup.has_subscribers && !self.clients.are_idle {
+            self.burst_of_messages();
+        }
         self.multi_key.workload = Workload::any(&mut self.random);
         for number in 0..self.multi_key.sessions.len() {
             let session = &self.multi_key.sessions[number];

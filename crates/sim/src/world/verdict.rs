@@ -34,7 +34,7 @@ impl World {
         of_replies.retain(|it| !self.may_have_lost() || it.anomaly == Anomaly::UnexpectedReply);
         let mut verdict = self.verdict_before_loss.take().unwrap_or_else(|| Verdict {
             of_keys: judge(&self.clients),
-            of_workloads: self.multi_key.workloads.check_so_far(),
+            of_workloads: [self.multi_key.workloads.check_so_far(), self.pubsub.checker.check()].concat(),
         });
         verdict.of_keys.append(&mut self.clients.unexpected);
         verdict.of_workloads.append(&mut of_replies);
