@@ -1,5 +1,7 @@
 //! Pub/sub while nodes fail: no message arrives twice, and a subscriber that misses some is disconnected.
 
+mod transactions;
+
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
 use harness::context::Context;
@@ -46,6 +48,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.exactly("the subscriber's node pauses: messages twice", heard.twice, 0);
     let seen = format!("missed {}, disconnected: {}", heard.missed, heard.is_disconnected);
     report.require("it misses none, or is disconnected", heard.missed == 0 || heard.is_disconnected, seen);
+    transactions::check(context, &mut cluster, &mut report)?;
     Ok(report)
 }
 
