@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use stdx::stores::Compression;
 use store::eviction::Policy;
 
@@ -291,6 +292,12 @@ impl Directives {
     /// Microseconds from which a command is slow; -1 is never.
     pub fn slowlog_log_slower_than(&self) -> i64 {
         self.number(const { index_of("slowlog-log-slower-than") }).cast_signed()
+    }
+
+    /// How long a script runs before commands on its keys get BUSY; `None` for ever.
+    pub fn busy_reply_threshold(&self) -> Option<Duration> {
+        let millis = self.number(const { index_of("busy-reply-threshold") });
+        (millis.cast_signed() > 0).then(|| Duration::from_millis(millis))
     }
 
     /// When all data is saved.

@@ -35,11 +35,9 @@ const FIXED: &[(&str, &str)] = &[
     ("lazyfree-lazy-user-flush", "yes"),
     ("lfu-decay-time", "1"),
     ("lfu-log-factor", "10"),
-    // What is measured, and when a script has run too long.
-    ("busy-reply-threshold", "5000"),
+    // What is measured.
     ("latency-tracking", "yes"),
     ("latency-tracking-info-percentiles", "50 99 99.9"),
-    ("lua-time-limit", "5000"),
     // What is on disk has checksums.
     ("rdbchecksum", "yes"),
 ];

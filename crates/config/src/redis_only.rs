@@ -9,7 +9,7 @@ pub(crate) const IGNORED: &str = "
     aof-load-corrupt-tail-max-size aof-rewrite-cpulist aof-rewrite-incremental-fsync
     aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist array-slice-size
     array-sparse-kmax array-sparse-kmin availability-zone bgsave-cpulist bgsave_cpulist bio-cpulist
-    bio_cpulist busy-reply-threshold cluster-allow-pubsubshard-when-down cluster-allow-replica-migration
+    bio_cpulist cluster-allow-pubsubshard-when-down cluster-allow-replica-migration
     cluster-announce-human-nodename cluster-blacklist-ttl cluster-compatibility-sample-ratio
     cluster-config-file cluster-config-save-behavior cluster-databases cluster-link-sendbuf-limit
     cluster-manual-failover-timeout cluster-migration-barrier cluster-node-timeout
@@ -25,7 +25,7 @@ pub(crate) const IGNORED: &str = "
     lazyfree-lazy-eviction lazyfree-lazy-expire lazyfree-lazy-server-del lazyfree-lazy-user-del
     lazyfree-lazy-user-flush lfu-decay-time lfu-log-factor list-compress-depth list-max-listpack-size
     list-max-ziplist-entries list-max-ziplist-size list-max-ziplist-value locale-collate
-    log-timestamp-format lookahead lua-replicate-commands lua-time-limit
+    log-timestamp-format lookahead lua-replicate-commands
     max-new-connections-per-cycle max-new-tls-connections-per-cycle maxmemory-eviction-tenacity mptcp
     no-appendfsync-on-rewrite oom-score-adj oom-score-adj-values prefetch-batch-max-size
     proc-title-template propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync

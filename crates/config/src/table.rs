@@ -208,6 +208,7 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
     ("min-slaves-max-lag", "min-replicas-max-lag"),
     ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
     ("commandlog-slow-execution-max-len", "slowlog-max-len"),
+    ("lua-time-limit", "busy-reply-threshold"),
 ];
 
 /// Finds a directive by name, ignoring case as Redis does.
@@ -474,6 +475,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "Maximum number of Redis client connections. The limit on open files (ulimit -n) may lower it.").live().redis(),
     Directive::new(Clients, "timeout", Kind::Number { min: 0, max: I32_MAX }, "0",
         "Seconds after which an idle client is disconnected. 0 means never.").unit("seconds").live().redis(),
+    Directive::new(Clients, "busy-reply-threshold", Kind::Number { min: -1, max: i64::MAX }, "5000",
+        "Once a script has run so long, commands on its keys get BUSY and no longer wait. 0 means never.").unit("milliseconds").live().redis(),
     Directive::new(Clients, "proto-max-bulk-len", Kind::Bytes { min: MB, max: GB }, "512mb",
         "Largest single argument of a command.").unit("bytes").live().redis(),
     Directive::new(Clients, "client-query-buffer-limit", Kind::Bytes { min: MB, max: 2 * GB }, "1gb",

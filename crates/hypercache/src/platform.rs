@@ -354,6 +354,7 @@ impl Platform for ServerPlatform {
         Limits {
             clients_max: size(directives.maxclients()),
             protected: directives.protected_mode() && !self.allow_insecure_bind,
+            busy_after: directives.busy_reply_threshold(),
             slowlog_slower_than_us: directives.slowlog_log_slower_than(),
             slowlog_len_max: size(directives.slowlog_max_len()),
             large_request_bytes: size(directives.commandlog_request_larger_than()),

@@ -216,6 +216,8 @@ pub struct Limits {
     pub protected: bool,
     /// Commands slower than this many microseconds are logged; negative: none.
     pub slowlog_slower_than_us: i64,
+    /// `busy-reply-threshold`: commands get BUSY once the script that holds their key has run so long.
+    pub busy_after: Option<Duration>,
     /// Entries of the slow log.
     pub slowlog_len_max: usize,
     /// Requests of at least this many bytes are logged; `usize::MAX`: none.
@@ -330,6 +332,7 @@ impl Default for Limits {
             clients_max: 10_000,
             protected: true,
             slowlog_slower_than_us: 10_000,
+            busy_after: Some(Duration::from_secs(5)),
             slowlog_len_max: 128,
             large_request_bytes: 1024 * 1024,
             large_requests_len_max: 128,

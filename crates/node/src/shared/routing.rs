@@ -57,6 +57,11 @@ impl Routing {
         self.map.feature_level() >= cluster::FeatureLevel::V0_2
     }
 
+    /// Whether heartbeats tell a transaction's [`crate::transaction::locks::Activity`].
+    pub(crate) fn reports_activity(&self) -> bool {
+        self.map.feature_level() >= cluster::FeatureLevel::V0_3
+    }
+
     /// Whether the messages of a transaction go into a prepare record: see [`crate::transaction::publication`].
     pub(crate) fn records_messages(&self) -> bool {
         self.map.feature_level() >= cluster::FeatureLevel::V0_3

@@ -11,6 +11,7 @@
 
 use crate::base::errors::BUSY;
 use crate::base::{IdHasher, TransactionId};
+use crate::shared::Routing;
 use commands::{Command, Flags, Properties, Run};
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -63,6 +64,8 @@ impl Mode {
 pub(crate) const ALL_KEYS: u64 = commands::context::TOUCHED_ALL;
 /// A mark that no retry has renewed for this long belongs to a request that has ended.
 const MARK_LIFE: Duration = Duration::from_millis(100);
+/// A holder counts as advancing for so long after it was said to: a few heartbeats.
+const ADVANCE_LIFE: Duration = Duration::from_secs(1);
 /// Capacity that an empty table retains.
 const ENTRIES_KEPT_MAX: usize = 16;
 
@@ -102,15 +105,27 @@ pub(crate) struct Requester {
     pub(crate) is_script: bool,
 }
 
-/// What a request waits for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// What a request waits for. Of several holders, the one that comes first here counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Blocker {
-    /// A script that is still executing.
+    /// A script that has run past `busy-reply-threshold`. Nothing waits for it.
+    Busy,
+    /// Another script that is still executing, and is not known to make progress.
     Running,
-    /// Any other transaction, or other waiting requests.
+    /// Any other such transaction, or other waiting requests.
     Ending,
-    /// Woken clients that are being served one after the other. Waiting for them is no failure.
+    /// A transaction that makes progress. Waiting for it is no failure.
+    Advancing,
+    /// Neither is it for woken clients that are being served one after the other.
     MovingQueue,
+}
+
+/// What a coordinator's heartbeat says of its transaction, from feature level 9.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Activity {
+    /// It has ended a round, or run a script, since its last heartbeat.
+    pub(crate) has_advanced: bool,
+    pub(crate) is_busy: bool,
 }
 
 /// Why a lock was not granted.
@@ -133,6 +148,9 @@ struct Owner {
     runs_script: bool,
     /// It will ask for no further lock anywhere.
     has_all_locks: bool,
+    /// By its heartbeats: see [`Activity`].
+    advances_until: Mono,
+    is_busy: bool,
 }
 
 /// Requests of a worker wait for a key.
@@ -197,7 +215,7 @@ impl LockTable {
 
     /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
     pub(crate) fn check(&mut self, key: LockName, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
-        let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };
+        let Some(blocker) = blocker_among(self.conflicts(key, mode, None), now) else { return Ok(()) };
         self.mark(key, mode, Age::default(), worker, now, false);
         Err(blocker)
     }
@@ -212,7 +230,7 @@ impl LockTable {
         now: Mono,
     ) -> Result<(), Denial> {
         let Requester { age, holds_locks, is_long, .. } = requester;
-        if let Some(blocker) = blocker_among(self.conflicts(key, mode, Some(age.1))) {
+        if let Some(blocker) = blocker_among(self.conflicts(key, mode, Some(age.1)), now) {
             let may_wait_for = |owner: &Owner| owner.age > age || owner.has_all_locks;
             if holds_locks && !self.conflicts(key, mode, Some(age.1)).all(may_wait_for) {
                 return Err(Denial::Restart);
@@ -250,6 +268,8 @@ impl LockTable {
                 since: now,
                 runs_script: false,
                 has_all_locks: false,
+                advances_until: Mono(0),
+                is_busy: false,
             });
             self.owners.len() - 1
         });
@@ -266,6 +286,17 @@ impl LockTable {
     pub(crate) fn prepared(&mut self, id: TransactionId, has_all_locks: bool) {
         if let Some(owner) = self.owners.iter_mut().find(|owner| owner.age.1 == id) {
             (owner.runs_script, owner.has_all_locks) = (false, has_all_locks);
+            owner.is_busy = false;
+        }
+    }
+
+    /// Takes a heartbeat of a transaction.
+    pub(crate) fn note_activity(&mut self, id: TransactionId, activity: Activity, now: Mono) {
+        if let Some(owner) = self.owners.iter_mut().find(|owner| owner.age.1 == id) {
+            owner.is_busy = activity.is_busy;
+            if activity.has_advanced {
+                owner.advances_until = now + ADVANCE_LIFE;
+            }
         }
     }
 
@@ -347,18 +378,22 @@ fn add_holder(holders: &mut Holders, new: Holder) -> bool {
     false
 }
 
-fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>) -> Option<Blocker> {
-    let has_script = owners.map(|owner| owner.runs_script).max()?;
-    Some(if has_script { Blocker::Running } else { Blocker::Ending })
+fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>, now: Mono) -> Option<Blocker> {
+    let of_one = |owner: &Owner| match owner {
+        Owner { is_busy: true, .. } => Blocker::Busy,
+        _ if now < owner.advances_until && !planted("time-out-behind-progress") => Blocker::Advancing,
+        Owner { runs_script: true, .. } => Blocker::Running,
+        _ => Blocker::Ending,
+    };
+    owners.map(of_one).min()
 }
 
-/// The reply to a command that timed out waiting for a lock.
-pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
+/// The reply to a command that waits no longer for a lock.
+pub(crate) fn locked_out(blocker: Blocker, routing: &Routing) -> &'static [u8] {
     match blocker {
-        Blocker::Running => BUSY,
-        Blocker::Ending | Blocker::MovingQueue => {
-            b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n"
-        }
+        Blocker::Busy => BUSY,
+        Blocker::Running if !routing.reports_activity() => BUSY,
+        _ => b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n",
     }
 }
 

@@ -15,7 +15,7 @@
 
 use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::partition::{Blocker, Votes};
-use crate::transaction::locks::Mode;
+use crate::transaction::locks::{Activity, Mode};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -141,6 +141,17 @@ impl Header {
             is_counted: false,
             limits_results: false,
         }
+    }
+
+    /// The header of a heartbeat. Its first two flags, which only a step has otherwise, carry the activity.
+    pub(crate) fn of_heartbeat(id: TransactionId, Activity { has_advanced, is_busy }: Activity) -> Header {
+        Header { holds_locks: has_advanced, has_all_locks: is_busy, ..Header::of(Kind::Heartbeat, id) }
+    }
+
+    /// What [`Header::of_heartbeat`] was given; `None` for any other header.
+    pub(crate) fn activity(&self) -> Option<Activity> {
+        (self.kind == Kind::Heartbeat)
+            .then_some(Activity { has_advanced: self.holds_locks, is_busy: self.has_all_locks })
     }
 
     /// Whether the attempt has run so long that it is not undone for a hand-over or a waiting request.
@@ -496,6 +507,8 @@ impl Response<'_> {
             Refused::Conflict(conflict) => [&b"x"[..], &conflict.to_bytes()].concat(),
             Refused::Late(lock, Lateness::Waited) => [&b"w"[..], &lock.to_bytes()].concat(),
             Refused::Late(lock, Lateness::Changed) => [&b"t"[..], &lock.to_bytes()].concat(),
+            Refused::TimedOut(Blocker::Busy) => b"s".to_vec(),
+            Refused::TimedOut(Blocker::Advancing) => b"a".to_vec(),
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
             Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
@@ -534,6 +547,8 @@ impl Response<'_> {
             [b'x', conflict @ ..] => Conflict::decode(conflict).map(Refused::Conflict),
             [b'w', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Waited)),
             [b't', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Changed)),
+            b"s" => Some(Refused::TimedOut(Blocker::Busy)),
+            b"a" => Some(Refused::TimedOut(Blocker::Advancing)),
             b"r" => Some(Refused::TimedOut(Blocker::Running)),
             b"e" => Some(Refused::TimedOut(Blocker::Ending)),
             b"n" => Some(Refused::NeedsLocks),

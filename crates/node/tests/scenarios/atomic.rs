@@ -4,6 +4,7 @@ use crate::harness::client::{ClientId, code, text};
 use crate::harness::{Cluster, Setup, id};
 use cluster::map::PartitionOp;
 use std::time::Duration;
+use stdx::planted::guards_against;
 use store::eviction::Policy;
 
 /// One way between two nodes, where round trips are counted: far longer than all else takes.
@@ -210,14 +211,16 @@ fn rule_13_a_lock_wait_blocks_only_its_own_pipeline() {
 }
 
 #[test]
-fn a_client_that_times_out_behind_a_script_gets_busy() {
+fn clients_get_busy_once_a_script_has_run_past_the_threshold() {
     let forward_timeout = Duration::from_millis(400);
     let mut cluster = Cluster::settled(Setup { forward_timeout, ..Setup::default() });
     let [a, b, c] = keys(&cluster);
     let script = cluster.connect(2);
     let endless = "redis.call('set',KEYS[1],1);while(true)do\tredis.call('get',KEYS[2]);end";
     cluster.send(script, &format!("EVAL {endless} 2 {a} {b}"));
+    let (began, first) = (cluster.now(), cluster.connect(1));
     cluster.run(Duration::from_millis(20));
+    assert_eq!(code(&cluster.call(first, &format!("GET {a}"))), "BUSY");
     for node in 0..3 {
         let client = cluster.connect(node);
         for command in [format!("GET {a}"), format!("MSET {c} 1 {a} 1"), "DBSIZE".to_owned()] {
@@ -225,10 +228,42 @@ fn a_client_that_times_out_behind_a_script_gets_busy() {
         }
         cluster.check(client, &format!("MGET {b} {c}"), "[nil nil]");
     }
+    // Only the first has waited.
+    assert_eq!(cluster.now().since(began).as_secs(), 5);
     let killer = cluster.connect(0);
     cluster.check(killer, "SCRIPT KILL", "OK");
     assert!(text(&cluster.wait(script)).starts_with("-ERR Script killed by user"));
     cluster.check(killer, &format!("EXISTS {a} {c}"), "(0)");
+}
+
+#[test]
+fn clients_wait_for_a_long_multi_of_short_scripts() {
+    guards_against(&["time-out-behind-progress"], || {
+        let mut cluster = Cluster::settled(Setup::default());
+        (cluster.net.fixed_delay, cluster.round_max) = (Some(DELAY), DELAY / 10);
+        let ([a, b, c], writer) = (keys(&cluster), cluster.connect(2));
+        // Each finds its second key by a reply.
+        let script = format!("EVAL redis.call('get',KEYS[1]..redis.call('incr',KEYS[1])) 1 {a}");
+        let commands = multi(vec![script; 200]);
+        send_all(&mut cluster, writer, &commands);
+        cluster.run(10 * DELAY);
+        let began = cluster.now();
+        let requests = [
+            format!("GET {a}"),
+            format!("MGET {a} {b}"),
+            format!("EVAL return(redis.call('get',KEYS[1])) 2 {a} {c}"),
+        ];
+        let mut waiters = Vec::new();
+        for (node, request) in (0..3).flat_map(|node| requests.iter().map(move |request| (node, request))) {
+            waiters.push(cluster.connect(node));
+            send_all(&mut cluster, *waiters.last().unwrap(), &[request.clone(), "DBSIZE".to_owned()]);
+        }
+        for waiter in waiters {
+            let [value, keys] = [0; 2].map(|_| text(&cluster.wait(waiter)));
+            assert!(value.contains("\"200\"") && keys == "(1)", "{value}, {keys}");
+        }
+        assert!(cluster.now().since(began) > Duration::from_secs(6), "it outlasts all timeouts");
+    });
 }
 
 #[test]

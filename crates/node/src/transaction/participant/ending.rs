@@ -7,6 +7,7 @@ use super::{Step, UNAVAILABLE};
 use crate::base::TransactionId;
 use crate::execute::{Executed, Executor, Stop};
 use crate::partition::{ALL_KEYS, LockedState, State, Vote, Votes};
+use crate::transaction::locks::Activity;
 use crate::transaction::message::{End, Kind, Response, decode_partitions};
 use crate::wire::Route;
 use cluster::FeatureLevel;
@@ -243,12 +244,13 @@ impl Executor<'_> {
         }
     }
 
-    /// Records that the coordinator is still active, or has given up.
-    pub(crate) fn hear(&mut self, id: TransactionId, routes: &[Route], is_at_work: bool) {
+    /// Records that the coordinator is still active or, with `None`, has given up.
+    pub(crate) fn hear(&mut self, id: TransactionId, routes: &[Route], activity: Option<Activity>) {
         for route in routes {
             self.at_primary(*route, |executor, _, state| {
                 if let Some(branch) = state.branches.get_mut(id) {
-                    branch.heard_at = is_at_work.then_some(executor.now);
+                    branch.heard_at = activity.map(|_| executor.now);
+                    state.branches.locks.note_activity(id, activity.unwrap_or_default(), executor.now);
                 }
                 Executed::default()
             });

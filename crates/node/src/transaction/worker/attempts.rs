@@ -2,13 +2,13 @@
 
 use super::forwarded::{is_given_up, needs_completions, push_completions};
 use super::observation::count_call;
-use super::sending::HEARTBEAT_PERIOD;
+use super::sending::next_heartbeat;
 use crate::base::errors::CANNOT_PERSIST;
 use crate::base::{
     CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId,
 };
 use crate::partition::NO_REPLICAS;
-use crate::partition::locked_out;
+use crate::partition::{Blocker, locked_out};
 use crate::transaction::Rounds;
 use crate::transaction::coordinator::{Coordinator, Decision};
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
@@ -168,10 +168,7 @@ impl TransactionRunner<'_> {
                     }
                 }
                 Turn::Fail(_) if group.is_pipeline() => Turn::Retry(Refused::Unavailable),
-                Turn::Fail(reply) => {
-                    self.abort(&mut group, Kind::Abort);
-                    self.answer_all(&mut group, &reply)
-                }
+                Turn::Fail(reply) => self.fail(&mut group, &reply),
                 Turn::Ended => return self.transactions.remove_group(key, &mut group),
                 Turn::Wait(phase) => {
                     if phase == Phase::Yielded {
@@ -322,6 +319,21 @@ impl TransactionRunner<'_> {
         decision
     }
 
+    /// Rolls an attempt back, and sends this reply to all its requests.
+    fn fail(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
+        let is_busy = group.is_busy(self.env);
+        let rounds = self.abort(group, Kind::Abort);
+        let first_reply = self.queues.deliveries.len();
+        self.answer_all(group, reply);
+        if is_busy && !rounds.participants.is_empty() {
+            // Until a participant knows, it would answer the client's next command with BUSY.
+            let replies = self.queues.deliveries.drain(first_reply..).collect();
+            let then = Commit { id: group.attempt.id, partitions: Vec::new(), replies };
+            self.send_ending(group, &rounds, Header::of(Kind::Abort, then.id), then);
+        }
+        Turn::Ended
+    }
+
     fn abandon(&mut self, group: &mut Group) -> Turn {
         self.env.stat(Counter::InDoubt, group.members.len() as u64);
         if group.attempt.publication.is_none() {
@@ -370,7 +382,11 @@ impl TransactionRunner<'_> {
         let Attempt { id, rounds, .. } = &group.attempt;
         let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
         let partitions = rounds.partitions().collect();
-        let then = Then::Commit(Commit { id: *id, partitions, replies });
+        self.send_ending(group, rounds, header, Commit { id: *id, partitions, replies });
+    }
+
+    fn send_ending(&mut self, group: &Group, rounds: &Rounds, header: Header, then: Commit) {
+        let then = Then::Commit(then);
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
         let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
@@ -450,6 +466,9 @@ impl TransactionRunner<'_> {
             | Refused::TooLarge
             | Refused::TimedOut(_)
                 if has_guessed => {}
+            Refused::TimedOut(Blocker::Advancing) => {
+                group.members.iter_mut().for_each(|member| member.deadline = self.env.deadline());
+            }
             Refused::NeedsParts => {
                 group.needs_parts = true;
                 group.cut(1);
@@ -474,7 +493,7 @@ impl TransactionRunner<'_> {
             }
             Refused::NoRoom => self.answer_all(group, format!("-{NO_ROOM}\r\n").as_bytes()),
             Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
-            Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker)),
+            Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker, &self.env.routing)),
             _ if has_run_long && group.extensions < EXTENSIONS_MAX => {
                 (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
                 Turn::Wait(Phase::BackingOff)
@@ -484,8 +503,8 @@ impl TransactionRunner<'_> {
         }
     }
 
-    /// Ends an attempt that has not committed, or may not have.
-    fn abort(&mut self, group: &mut Group, kind: Kind) {
+    /// Ends an attempt that has not committed, or may not have. Returns its rounds.
+    fn abort(&mut self, group: &mut Group, kind: Kind) -> Rounds {
         for member in &mut group.members {
             if let Some(script) = std::mem::take(&mut member.progress).script {
                 self.transactions.abandon_script(self.env, *script);
@@ -496,6 +515,7 @@ impl TransactionRunner<'_> {
         if rounds.sent > 0 && !group.attempt.coordinator.is_unlocked {
             self.tell_participants(&rounds, Header::of(kind, group.attempt.id));
         }
+        rounds
     }
 }
 
@@ -518,7 +538,7 @@ impl Transactions {
             coordinator: Coordinator::new(is_unlocked, group.members[0].orders_events && group.writes),
             stores_version: env.routing.map.stores().version(),
             began_us: env.node.clock.wall_us(),
-            heartbeat_at: env.now + HEARTBEAT_PERIOD,
+            heartbeat_at: next_heartbeat(env),
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
             guesses: self.script_history.guesses_for(env, group),
             ..Attempt::default()
@@ -527,10 +547,15 @@ impl Transactions {
             return Turn::Fail(NO_QUORUM.to_vec());
         }
         if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {
-            if env.now < group.members[0].deadline.max(self.script_ended_at + patience::of_one_client(env)) {
-                return Turn::Wait(Phase::BackingOff);
+            // It waits for an interpreter as it would for a lock.
+            let is_due =
+                env.now >= group.members[0].deadline.max(self.script_ended_at + patience::of_one_client(env));
+            if is_due
+                && self.groups.keys().into_iter().filter_map(|key| self.group(key)).any(|it| it.is_busy(env))
+            {
+                return Turn::Fail(locked_out(Blocker::Busy, &env.routing).to_vec());
             }
-            return Turn::Fail(locked_out(crate::transaction::locks::Blocker::Running).to_vec());
+            return Turn::Wait(Phase::BackingOff);
         }
         Turn::Plan
     }

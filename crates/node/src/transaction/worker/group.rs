@@ -16,6 +16,7 @@ use crate::transaction::worker::member::Member;
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
 use crate::wire::publications::PublicationId;
+use crate::worker::env::Env;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
@@ -57,7 +58,9 @@ pub(crate) struct Attempt {
     pub(crate) began_us: u64,
     /// The version of the stores when it began.
     pub(crate) stores_version: u64,
+    /// When its next heartbeat is due, and what it had taken at the last one.
     pub(crate) heartbeat_at: Mono,
+    pub(crate) reported: Effort,
     pub(crate) coordinator: Coordinator,
     pub(crate) rounds: Rounds,
     /// The request that is being planned, and what those before it have taken.
@@ -79,7 +82,7 @@ pub(crate) struct Attempt {
 }
 
 /// What an attempt has taken up to some point.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Effort {
     pub(crate) rounds: u32,
     pub(crate) script_time: Duration,
@@ -212,6 +215,14 @@ impl Group {
     /// Whether it is a run of a pipeline, whose requests can do without it.
     pub(crate) fn is_pipeline(&self) -> bool {
         self.members[0].pipelined.is_some()
+    }
+
+    /// Whether one script has by itself run past `busy-reply-threshold`.
+    pub(crate) fn is_busy(&self, env: &Env) -> bool {
+        let script = self.members.get(self.attempt.at).and_then(|member| member.progress.script.as_ref());
+        script
+            .zip(env.limits.busy_after)
+            .is_some_and(|(script, limit)| env.now.since(script.began_at) >= limit)
     }
 
     /// Whether a conflict has aborted it.

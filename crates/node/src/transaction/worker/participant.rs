@@ -173,8 +173,8 @@ impl TransactionRunner<'_> {
                 self.local().executor(&meta, reply_to, |executor| executor.abort(id, &routes, false));
             }
             Kind::Abandon | Kind::Heartbeat => {
-                let is_at_work = header.kind == Kind::Heartbeat;
-                self.local().executor(&meta, reply_to, |executor| executor.hear(id, &routes, is_at_work));
+                let activity = header.activity();
+                self.local().executor(&meta, reply_to, |executor| executor.hear(id, &routes, activity));
             }
             Kind::Forget => self.forget_outcomes(body, &routes, reply_to),
         }
@@ -215,6 +215,7 @@ impl TransactionRunner<'_> {
             Err(Stop::Wait(None)) if self.env.node.serving.is_cut_off() || self.env.now >= until => {
                 Refused::Unavailable
             }
+            Err(Stop::Wait(Some(Blocker::Busy))) => Refused::TimedOut(Blocker::Busy),
             Err(Stop::Wait(Some(blocker))) if self.env.now >= until => {
                 give_up(self.env, step, blocker, until)?
             }
@@ -275,8 +276,9 @@ impl Transactions {
 fn give_up(env: &Env, step: &Step, blocker: Blocker, until: Mono) -> Option<Refused> {
     let longest = patience::of_one_client(env);
     let own = step.header.patience;
-    // Only a script may be long by nature. Any other holder is slow from load, or has met a fault.
-    let held_max = if blocker == Blocker::Running { own.min(longest / 2) } else { longest };
+    // These may be long by nature. Any other holder is slow from load, or has met a fault.
+    let held_max =
+        if matches!(blocker, Blocker::Running | Blocker::Advancing) { own.min(longest / 2) } else { longest };
     match step.awaited.filter(|_| !planted("time-out-in-a-moving-line")) {
         Some((lock, held_since)) if env.now.since(held_since) < held_max => {
             // Its coordinator must hear of it in time. The next attempt keeps its age, and so its place.

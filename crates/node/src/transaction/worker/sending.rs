@@ -3,28 +3,34 @@
 use std::time::Duration;
 
 use smallvec::SmallVec;
-use stdx::NodeId;
+use stdx::{Mono, NodeId};
 
 use crate::base::{Argv, Delivery, ReplyTo, TRY_AGAIN};
 use crate::transaction::Rounds;
-use crate::transaction::message::{Header, Kind};
+use crate::transaction::locks::Activity;
+use crate::transaction::message::Header;
 use crate::transaction::worker::TransactionRunner;
+use crate::transaction::worker::group::{Attempt, Group};
 use crate::wire::{Message, Route};
+use crate::worker::env::Env;
 
-pub(super) const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
+const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
+
+/// When the next heartbeat is due: before a request that waits for the transaction could time out.
+pub(super) fn next_heartbeat(env: &Env) -> Mono {
+    env.now + HEARTBEAT_PERIOD.min(env.node.config.forward_timeout / 4)
+}
 
 impl TransactionRunner<'_> {
     /// Sends heartbeats, so that the participants of a long transaction do not presume its coordinator dead.
     pub(super) fn send_heartbeats(&mut self) {
         for key in self.transactions.groups.keys() {
             let Some(mut group) = self.transactions.take_group(key) else { continue };
-            let attempt = &mut group.attempt;
-            if attempt.rounds.sent > 0
-                && !attempt.coordinator.is_unlocked
-                && self.env.now >= attempt.heartbeat_at
-            {
-                attempt.heartbeat_at = self.env.now + HEARTBEAT_PERIOD;
-                self.tell_participants(&attempt.rounds, Header::of(Kind::Heartbeat, attempt.id));
+            let Attempt { ref rounds, ref coordinator, heartbeat_at, id, .. } = group.attempt;
+            if rounds.sent > 0 && !coordinator.is_unlocked && self.env.now >= heartbeat_at {
+                self.tell_participants(rounds, Header::of_heartbeat(id, activity_of(self.env, &group)));
+                group.attempt.heartbeat_at = next_heartbeat(self.env);
+                group.attempt.reported = group.attempt.effort();
             }
             *self.transactions.groups.get_mut(key).expect("it was there a moment ago") = Some(group);
         }
@@ -61,4 +67,11 @@ impl TransactionRunner<'_> {
         };
         self.queues.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
     }
+}
+
+fn activity_of(env: &Env, group: &Group) -> Activity {
+    if !env.routing.reports_activity() {
+        return Activity::default();
+    }
+    Activity { has_advanced: group.attempt.effort() != group.attempt.reported, is_busy: group.is_busy(env) }
 }

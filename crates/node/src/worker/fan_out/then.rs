@@ -47,9 +47,10 @@ pub(crate) enum Then {
     Answers(Box<AfterQuery>),
 }
 
-/// A commit that is on its way.
+/// A commit that is on its way, or an abort that replies wait for.
 pub(crate) struct Commit {
     pub(crate) id: TransactionId,
+    /// Those that keep an outcome record.
     pub(crate) partitions: Vec<PartitionId>,
     /// The replies that wait for it.
     pub(crate) replies: Vec<(ReplyTo, Delivery)>,

@@ -3,7 +3,7 @@
 use crate::admit::{Entrance, NotAdmitted, Source};
 use crate::base::{Cause, Owner, ReplyTo, SlabId};
 use crate::observation::worker as observe;
-use crate::partition::Refusal;
+use crate::partition::{Blocker, Refusal, locked_out};
 use crate::wire::{Received, RequestRef, Scope, Status};
 use crate::worker::Worker;
 use crate::worker::admit::admit_command;
@@ -251,13 +251,13 @@ pub(super) fn retry_for_link(
     let is_over =
         worker.env.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
     match deferred.blocker {
-        Some(blocker) if is_over => worker.peers.respond(
+        Some(blocker) if is_over || blocker == Blocker::Busy => worker.peers.respond(
             &worker.env,
             &mut worker.queues,
             link_id,
             id,
             Status::Done,
-            crate::transaction::locks::locked_out(blocker),
+            locked_out(blocker, &worker.env.routing),
         ),
         _ if is_over || worker.env.node.serving.is_cut_off() => {
             worker.peers.refuse_request(&worker.env, &mut worker.queues, link_id, id, routes.client);

@@ -45,7 +45,9 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
         let root = worker.fan_outs.root(deferred.reply_to);
         let client = (root.owner, worker.peers.client_on_link(root));
-        if deferred.blocker == Some(Blocker::MovingQueue) {
+        if matches!(deferred.blocker, Some(Blocker::Advancing | Blocker::MovingQueue))
+            || blocked.contains(&client)
+        {
             deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
         }
         if let Owner::Link(link) = root.owner
@@ -116,9 +118,9 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
         unreachable_primary(worker, &message).map_or(Cause::CLUSTER, Cause::node)
     };
     charge_wait(worker, reply_to, cause);
-    let outcome = if worker.env.now >= deadline {
+    let outcome = if worker.env.now >= deadline || blocker == Some(Blocker::Busy) {
         worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
-        let error = blocker.map_or(CLUSTER_DOWN, locked_out);
+        let error = blocker.map_or(CLUSTER_DOWN, |blocker| locked_out(blocker, &worker.env.routing));
         out.extend_from_slice(if worker.env.shared.is_fenced() { FENCED } else { error });
         Some(Outcome::Ready)
     } else {
