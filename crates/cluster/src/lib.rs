@@ -19,7 +19,7 @@ pub mod raft;
 pub mod ring;
 
 pub use map::{
-    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClosedDatabase, ClusterMap,
+    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClosedDatabase, ClosedPrefix, ClusterMap,
     ClusterSettings, FeatureLevel, LastCopyPolicy, MapCommand, Member, MemberConfig, MemberState,
     PartitionChange, PartitionOp, Refusal, Role, RoleCounts, SlowReplica, StoreCommand, StoreError,
 };

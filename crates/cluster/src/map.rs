@@ -44,7 +44,7 @@ pub use last_copy::LastCopyPolicy;
 pub use lineage::Restart;
 pub use saves::{SaveAbort, SaveCommand, SavePart, Saves};
 pub use settings::{ClusterSettings, MemberConfig, REPLICATION_FACTOR, Setting};
-pub use stores::{ClosedDatabase, StoreCommand, StoreError};
+pub use stores::{ClosedDatabase, ClosedPrefix, StoreCommand, StoreError};
 
 /// Whether a member can serve, as far as the committed map knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

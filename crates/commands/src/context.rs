@@ -17,7 +17,8 @@ use crate::error::{Outcome, copies};
 use crate::events::Event;
 use crate::filter::FilterChange;
 use effect::{Cause, Effect, Elements, IdempotenceLimits, Kind, RecordBuilder};
-use stdx::{PartitionId, Random, Slot, Wall};
+use stdx::prefix_rules::NO_PREFIX_RULES;
+use stdx::{PartitionId, PrefixRules, Random, Slot, Wall};
 use store::eviction::Policy;
 use store::{EntryRef, FilterMut, Locator, Partition, Use};
 
@@ -145,6 +146,7 @@ pub struct WriteCtx<'a> {
 
 struct AccessSet<'a> {
     partitions: u16,
+    rules: &'a PrefixRules,
     accesses: &'a mut [Access<'a>],
     /// Keys in the order in which the command will most likely ask for them.
     placed: &'a [Placed<'a>],
@@ -189,11 +191,12 @@ impl<'a> AccessSet<'a> {
     }
 
     #[cold]
+    #[inline(never)]
     fn search(&self, key: &[u8]) -> (usize, Locator, usize) {
         let index = match &*self.accesses {
             [_] => 0,
             several => {
-                let id = PartitionId::of_key(key, self.partitions);
+                let id = self.rules.partition_of(key, self.partitions);
                 several.binary_search_by_key(&id, |access| access.id).expect(ROUTED)
             }
         };
@@ -225,8 +228,15 @@ macro_rules! reads {
             #[inline]
             pub fn new(db: u8, now: Wall, partitions: u16, accesses: &'a mut [Access<'a>]) -> $context<'a> {
                 assert!(!accesses.is_empty(), "a command runs on at least one partition");
-                let set = AccessSet { partitions, accesses, placed: &[], at: 0, lookups: Lookups::default() };
+                let (rules, lookups) = (&NO_PREFIX_RULES, Lookups::default());
+                let set = AccessSet { partitions, rules, accesses, placed: &[], at: 0, lookups };
                 $context { db, now, touch: true, $($field: $value,)* set }
+            }
+
+            /// Supplies the rules by which keys are found in several partitions.
+            #[inline]
+            pub fn follow(&mut self, rules: &'a PrefixRules) {
+                self.set.rules = rules;
             }
 
             /// Supplies keys that are already located, to save look-ups. Any subset will do, but each must be
@@ -405,8 +415,14 @@ impl WriteCtx<'_> {
 
     /// Runs `body` with a read context over the same partitions.
     pub fn reading<T>(&mut self, policy: Policy, body: impl FnOnce(&mut ReadCtx<'_>) -> T) -> T {
-        let nothing =
-            AccessSet { partitions: 0, accesses: &mut [], placed: &[], at: 0, lookups: Lookups::default() };
+        let nothing = AccessSet {
+            partitions: 0,
+            rules: &NO_PREFIX_RULES,
+            accesses: &mut [],
+            placed: &[],
+            at: 0,
+            lookups: Lookups::default(),
+        };
         let set = std::mem::replace(&mut self.set, nothing);
         let mut context = ReadCtx { db: self.db, now: self.now, touch: self.touch, policy, set };
         let outcome = body(&mut context);

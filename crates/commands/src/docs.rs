@@ -72,7 +72,8 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Scripting,
         "A script or function may use any key at any time, declared or not, and KEYS, SCAN, DBSIZE and their like. It ends, or is \
-        undone whole ([guarantees](guarantees.md)). It is quickest where all its keys share a hash tag. Else, and after 10 ms, it locks the \
+        undone whole ([guarantees](guarantees.md)). It is quickest where all its keys share a hash tag or a \
+        [prefix rule](stores.md#prefix-rules). Else, and after 10 ms, it locks the \
         keys that it touches and runs [between the turns of other clients](design/0012-lua.md#scripts-that-take-long), for a minute at most. \
         Clients that need one of these keys wait, and get `BUSY` once it has run for `busy-reply-threshold`. SCRIPT KILL and FUNCTION KILL end it from any node, \
         also if it has written, and it leaves no trace.\n\n\

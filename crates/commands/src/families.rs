@@ -200,6 +200,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::server::standby::COMMANDS,
     crate::config_commands::COMMANDS,
     crate::stores::COMMANDS,
+    crate::stores::prefix_rules::COMMANDS,
     crate::slowlog::COMMANDS,
     crate::top_keys::COMMANDS,
     crate::latency::COMMANDS,

@@ -203,6 +203,7 @@ impl<'a> Executor<'a> {
         };
         if states.len() != routes.len()
             || self.layout.closed() == Some(self.db)
+            || command.awaits_closed_prefix(args, self.layout)
             || !states.iter().all(is_usable)
         {
             return false;
@@ -390,10 +391,13 @@ impl<'a> Executor<'a> {
         placed: &'g [Placed<'g>],
         args: Args<'_>,
         reply: &mut Reply<'_>,
-    ) {
+    ) where
+        'a: 'g,
+    {
         match run {
             Run::Read(read) => {
                 let mut context = ReadCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
+                context.follow(self.layout.prefix_rules());
                 context.touch = self.touch;
                 context.policy = self.policy();
                 context.place(placed);
@@ -412,6 +416,7 @@ impl<'a> Executor<'a> {
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
+                context.follow(self.layout.prefix_rules());
                 context.idempotence = self.idempotence;
                 if self.shared.node.is_standby() {
                     standby::adapt(&mut context, command, &self.routing.site);
@@ -518,7 +523,7 @@ impl<'a> Executor<'a> {
     ) {
         let layout = self.layout;
         let count = self.layout.width(self.db);
-        let request = match scan::parse_scan(command, args, count) {
+        let request = match scan::parse_scan(command, args, layout, self.db) {
             Ok(request) => request,
             Err(text) => return reply.error(&text),
         };
@@ -532,7 +537,15 @@ impl<'a> Executor<'a> {
             let context = ReadCtx::new(self.db, self.wall, count, one);
             // Another primary may have the partition of the cursor.
             let from = if id == first { begin } else { 0 };
-            let inner = scan::scan_partition(&context, &request, from, budget, &mut looked_at, &mut keys);
+            let inner = scan::scan_partition(
+                &context,
+                &request,
+                layout.prefix_rules(),
+                from,
+                budget,
+                &mut looked_at,
+                &mut keys,
+            );
             cursor = scan::cursor_after(id, inner, count);
             if inner != 0 || looked_at >= request.count {
                 break;

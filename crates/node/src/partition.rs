@@ -5,6 +5,7 @@
 
 pub(crate) mod blocked_clients;
 mod cache_leases;
+pub(crate) mod closed_prefix;
 mod commit_gate;
 pub(crate) mod completions;
 mod emptied;
@@ -131,6 +132,8 @@ pub(crate) struct State {
     pub(crate) blocked: BlockedClients,
     /// Invalidations of tags and prefixes that are between their passes.
     pub(crate) running_invalidations: Box<RunningInvalidations>,
+    /// How far the last search for a closed prefix has come.
+    prefix_search: Option<Box<closed_prefix::Search>>,
     /// Invalidations not sent yet; `Some` while any client tracks keys.
     pub(crate) invalidations: Option<Box<PendingInvalidations>>,
     /// The snapshot in progress.
@@ -211,6 +214,7 @@ impl State {
             backlog: None,
             blocked: BlockedClients::default(),
             running_invalidations: Box::default(),
+            prefix_search: None,
             invalidations: None,
             copying: None,
             outrun_snapshots: 0,

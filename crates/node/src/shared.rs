@@ -268,7 +268,7 @@ impl Shared {
         if count == 0 || !self.node.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
             return None;
         }
-        let partition = routing.layout().slot_map(db).partition_of(stdx::crc16::slot_of(key));
+        let partition = routing.layout().open_partition_of(db, key);
         let primary_epoch = routing.own_primary_epoch(partition)?;
         let state = partition_locks.get(partition)?.state.lock();
         let hash = state.store.hash(key);

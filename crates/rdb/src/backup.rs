@@ -18,6 +18,8 @@ pub const USER_FIELD: &str = "hypercache-user";
 pub const STORE_FIELD: &str = "hypercache-store";
 /// The definition of a search index: see `commands::search::encode`.
 pub const INDEX_FIELD: &str = "hypercache-index";
+/// All prefix rules: see `commands::stores::prefix_rules::encode`.
+pub const PLACEMENT_FIELD: &str = "hypercache-placement";
 /// Why the backup ends here, unfinished.
 pub const ERROR_FIELD: &str = "hypercache-error";
 /// The attributes of the next key.

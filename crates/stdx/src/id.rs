@@ -50,6 +50,9 @@ pub struct Seq {
 }
 
 impl PartitionId {
+    /// A partition that does not exist, and so has no primary.
+    pub const NOWHERE: PartitionId = PartitionId(u16::MAX);
+
     /// The partition that holds `slot`, out of `partitions` (a power of two, at most 16384).
     #[inline]
     pub fn of_slot(slot: Slot, partitions: u16) -> PartitionId {
@@ -58,7 +61,7 @@ impl PartitionId {
         PartitionId(slot.0 >> (crate::crc16::SLOTS.trailing_zeros() - partitions.trailing_zeros()))
     }
 
-    /// The partition that holds `key` in a database that is spread. For any database, see [`crate::Layout`].
+    /// The partition of the slot of `key`. A store or a prefix rule may place the key elsewhere: see [`crate::Layout`].
     #[inline]
     pub fn of_key(key: &[u8], partitions: u16) -> PartitionId {
         PartitionId::of_slot(crate::crc16::slot_of(key), partitions)

@@ -15,6 +15,7 @@ pub mod key;
 pub mod limits;
 pub mod planted;
 pub mod prefetch;
+pub mod prefix_rules;
 pub mod random;
 pub mod stores;
 
@@ -30,5 +31,6 @@ pub use database_set::DatabaseSet;
 pub use id::{Epoch, MapVersion, NodeId, PartitionId, Seq, Slot};
 pub use layout::{Layout, SlotMap};
 pub use planted::planted;
+pub use prefix_rules::PrefixRules;
 pub use random::Random;
 pub use shared_part::SharedPart;

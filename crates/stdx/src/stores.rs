@@ -2,7 +2,7 @@
 //!
 //! Plain data, shared by the cluster map, which changes it, and the commands, which read it.
 
-use crate::PartitionId;
+use crate::{PartitionId, PrefixRules};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -181,6 +181,8 @@ pub enum StoreRequest {
     CreateIndex(IndexDefinition),
     /// `FT.DROPINDEX` or a flush, by the ids.
     DropIndexes(Vec<u64>),
+    /// `PLACEMENT SET` with the prefix and its parts, or `PLACEMENT DEL` without those. New in release 0.3.0.
+    SetPrefixRule(String, Option<u8>),
 }
 
 impl StoreRequest {
@@ -202,6 +204,10 @@ pub struct Stores {
     emptied: BTreeMap<u8, u64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<u64, IndexDefinition>,
+    #[serde(default, skip_serializing_if = "PrefixRules::is_empty")]
+    prefix_rules: PrefixRules,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    prefix_rules_changed_at: Option<u64>,
 }
 
 impl Default for Stores {
@@ -211,11 +217,18 @@ impl Default for Stores {
             by_db: [(0, Store::new(DEFAULT_STORE, 0, 0))].into(),
             emptied: BTreeMap::new(),
             indexes: BTreeMap::new(),
+            prefix_rules: PrefixRules::default(),
+            prefix_rules_changed_at: None,
         }
     }
 }
 
 impl Stores {
+    /// Those of a new cluster that begins with these rules.
+    pub fn with_prefix_rules(prefix_rules: PrefixRules) -> Stores {
+        Stores { prefix_rules, ..Stores::default() }
+    }
+
     /// Rises with every change; 0 if there has been none.
     pub fn version(&self) -> u64 {
         self.version
@@ -249,9 +262,25 @@ impl Stores {
         self.emptied.iter().map(|(db, at)| (*db, *at)).filter(move |(_, at)| *at > version)
     }
 
-    /// The greatest [`Stores::emptied_at`].
+    /// The last version that has made keys void: the greatest [`Stores::emptied_at`], or that of the prefix rules.
     pub fn last_emptied_at(&self) -> u64 {
-        self.emptied.values().copied().max().unwrap_or(0)
+        self.emptied.values().copied().max().unwrap_or(0).max(self.prefix_rules_changed_at())
+    }
+
+    /// They hold in every database that is spread.
+    pub fn prefix_rules(&self) -> &PrefixRules {
+        &self.prefix_rules
+    }
+
+    /// The version at which a prefix rule last changed, or 0. No key matched it then, so older such keys are void.
+    pub fn prefix_rules_changed_at(&self) -> u64 {
+        self.prefix_rules_changed_at.unwrap_or(0)
+    }
+
+    /// Sets or removes the rule for a prefix that had no keys at `version`.
+    pub fn set_prefix_rule(&mut self, prefix: &str, parts: Option<u8>, version: u64) {
+        self.prefix_rules.set(prefix, parts);
+        self.prefix_rules_changed_at = Some(version);
     }
 
     /// Raises the version, and returns it.

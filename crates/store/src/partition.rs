@@ -21,6 +21,7 @@ mod loading;
 mod lookup;
 mod moved;
 mod prefetch;
+mod prefixes;
 mod probes;
 #[cfg(test)]
 mod random_effects;
@@ -46,6 +47,7 @@ pub use self::indexed::{IndexChanges, IndexedKeys};
 pub use self::invalidation::Swept;
 pub use self::lookup::Reader;
 pub use self::moved::Moved;
+pub use self::prefixes::Obstacle;
 pub use self::probes::{Probed, Reading};
 pub use self::snapshot::Receiver;
 use crate::access::{Access, Moment, seconds_of};
@@ -453,6 +455,21 @@ impl Partition {
         now: Wall,
         visit: &mut dyn FnMut(&[u8], EntryRef<'_>),
     ) -> u64 {
+        self.scan_records(db, cursor, count, |database, record| {
+            if self.shows(db, record, now) {
+                visit(record.key(), EntryRef::new(database, record, now));
+            }
+        })
+    }
+
+    /// As [`Partition::scan`], with the keys that no command sees any more.
+    fn scan_records(
+        &self,
+        db: u8,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(&Database, &KeyRecord),
+    ) -> u64 {
         let Some(database) = self.database(db) else { return 0 };
         let count = count.max(1);
         let mut position = cursor;
@@ -462,9 +479,7 @@ impl Partition {
             let (records, next) = database.table().home_at(position);
             for record in records {
                 met += 1;
-                if self.shows(db, record, now) {
-                    visit(record.key(), EntryRef::new(database, record, now));
-                }
+                visit(database, record);
             }
             homes += 1;
             position = next;

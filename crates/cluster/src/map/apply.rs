@@ -33,7 +33,7 @@ impl ClusterMap {
         if effects.changed {
             self.version = MapVersion(self.version.0 + 1);
             self.raise_primary_epochs(&before);
-            self.open_confirmed_database();
+            self.open_confirmed();
             self.saves.interrupt_if(|node| !self.members.get(&node).is_some_and(Member::is_alive));
             if self.store_homes() != store_homes {
                 self.desired = DesiredCache::default();
@@ -131,6 +131,7 @@ impl ClusterMap {
         self.assignments = vec![Assignment::unowned(); usize::from(partitions)];
         self.desired = DesiredCache::default();
         self.feature_level = level;
+        self.begin_prefix_rules();
         effects.changed = true;
         Ok(())
     }

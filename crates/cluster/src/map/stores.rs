@@ -3,11 +3,16 @@
 //! A change of rules takes one step. Whatever makes a database begin empty takes two: the database is
 //! closed, and opens again when every live member has confirmed that. Changes happen one at a time.
 
+mod prefix_rules;
+
+pub use self::prefix_rules::ClosedPrefix;
+
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use stdx::limits::DATABASES_MAX;
+use stdx::prefix_rules::PREFIX_RULES_MAX;
 use stdx::stores::{DEFAULT_STORE, Placement, Store, StoreDefinition, StoreRequest, Stores};
 use stdx::{NodeId, PartitionId};
 
@@ -21,7 +26,7 @@ const INDEXES_MAX: usize = 256;
 /// An entry of the Raft log that concerns stores.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum StoreCommand {
-    /// Begins a change. Refused with [`Refusal::StaleTable`] while a database is closed.
+    /// Begins a change. Refused with [`Refusal::StaleTable`] while a database or prefix is closed.
     Request {
         /// A random number, under which [`ClusterMap::store_result`] has the result.
         ticket: u64,
@@ -30,16 +35,16 @@ pub enum StoreCommand {
         /// The proposer's `databases`: a store that names no database gets none below it.
         databases: u16,
     },
-    /// No worker of a member uses the closed database any more.
+    /// No worker of a member uses the closed database or prefix any more.
     Confirm {
         /// [`ClosedDatabase::since`].
         since: u64,
         /// The member.
         node: NodeId,
-        /// Partitions of which it is primary, and in which the database is empty.
+        /// Partitions of which it is primary, and in which that has no keys.
         empty: Vec<PartitionId>,
     },
-    /// Opens the closed database unchanged. A drop cannot be cancelled.
+    /// Opens the closed database or prefix unchanged. A drop cannot be cancelled.
     Cancel {
         /// [`ClosedDatabase::since`].
         since: u64,
@@ -67,6 +72,14 @@ pub enum StoreError {
     IndexExists,
     /// The cluster has as many indexes as it may.
     TooManyIndexes,
+    /// The rule for this prefix was to change, and a key in this database has it.
+    PrefixHasKeys(String, u8),
+    /// Not all primaries have said whether a key has the prefix.
+    PrefixUnavailable,
+    /// There is no rule for this prefix.
+    UnknownPrefix(String),
+    /// The cluster has as many prefix rules as it may.
+    TooManyPrefixes,
 }
 
 impl fmt::Display for StoreError {
@@ -87,6 +100,18 @@ impl fmt::Display for StoreError {
             }
             StoreError::Unavailable => {
                 f.write_str("CLUSTERDOWN not every primary can confirm that the store's database is empty")
+            }
+            StoreError::PrefixHasKeys(prefix, db) => write!(
+                f,
+                "ERR database {db} has keys that begin with {prefix:?}: their rule can change only while there \
+                 are none"
+            ),
+            StoreError::PrefixUnavailable => {
+                f.write_str("CLUSTERDOWN not every primary can confirm that no key has the prefix")
+            }
+            StoreError::UnknownPrefix(prefix) => write!(f, "ERR there is no rule for the prefix {prefix:?}"),
+            StoreError::TooManyPrefixes => {
+                write!(f, "ERR a cluster may have {PREFIX_RULES_MAX} prefix rules")
             }
         }
     }
@@ -124,6 +149,8 @@ pub(super) struct StoreTable {
     #[serde(serialize_with = "Stores::serialize", deserialize_with = "shared_stores")]
     stores: Arc<Stores>,
     closed: Option<ClosedDatabase>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    closed_prefix: Option<ClosedPrefix>,
     results: VecDeque<(u64, Result<(), StoreError>)>,
 }
 
@@ -133,7 +160,21 @@ fn shared_stores<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Arc<Store
 
 impl StoreTable {
     pub(super) fn is_untouched(&self) -> bool {
-        self.stores.version() == 0 && self.results.is_empty()
+        self.stores.version() == 0 && self.results.is_empty() && self.stores.prefix_rules().is_empty()
+    }
+
+    /// The ticket of the change that is between its two steps.
+    fn under_way(&self) -> Option<u64> {
+        self.closed.as_ref().map(|it| it.ticket).or(self.closed_prefix.as_ref().map(|it| it.ticket))
+    }
+
+    /// The members and partitions that the change which began at `since` waits for.
+    fn awaited(&mut self, since: u64) -> Option<(&mut BTreeSet<NodeId>, &mut BTreeSet<PartitionId>)> {
+        match (&mut self.closed, &mut self.closed_prefix) {
+            (Some(it), _) if it.since == since => Some((&mut it.members, &mut it.partitions)),
+            (_, Some(it)) if it.since == since => Some((&mut it.members, &mut it.partitions)),
+            _ => None,
+        }
     }
 
     /// The stores, under their next version.
@@ -153,9 +194,9 @@ impl StoreTable {
         Ok(())
     }
 
-    /// Records the result of a request, unless it goes on with a closed database.
+    /// Records the result of a request, unless it goes on with a second step.
     fn conclude(&mut self, ticket: u64, result: Result<(), StoreError>) {
-        if self.closed.is_none() {
+        if self.under_way().is_none() {
             self.results.truncate(RESULTS_KEPT - 1);
             self.results.push_front((ticket, result));
         }
@@ -173,6 +214,17 @@ impl ClusterMap {
         self.store_table.closed.as_ref()
     }
 
+    /// Whether a change is between its two steps, so that no other can begin.
+    pub fn is_changing_stores(&self) -> bool {
+        self.store_table.under_way().is_some()
+    }
+
+    /// Which partition has a key.
+    pub fn layout(&self) -> stdx::Layout {
+        let prefix = self.closed_prefix().map(|it| &*it.prefix);
+        stdx::Layout::new(self.partitions, self.stores(), self.closed_database().map(|it| it.db), prefix)
+    }
+
     /// How a recent request has ended, if it has.
     pub fn store_result(&self, ticket: u64) -> Option<&Result<(), StoreError>> {
         self.store_table.results.iter().find(|(other, _)| *other == ticket).map(|(_, result)| result)
@@ -182,7 +234,7 @@ impl ClusterMap {
     pub(super) fn change_stores(&mut self, command: &StoreCommand) -> Result<bool, Refusal> {
         match command {
             StoreCommand::Request { ticket, request, databases } => {
-                let under_way = self.closed_database().map(|closed| closed.ticket);
+                let under_way = self.store_table.under_way();
                 if under_way == Some(*ticket) || self.store_result(*ticket).is_some() {
                     return Ok(false);
                 }
@@ -193,10 +245,12 @@ impl ClusterMap {
                 self.store_table.conclude(*ticket, result);
             }
             StoreCommand::Confirm { since, node, empty } => {
-                let closed = self.store_table.closed.as_mut().filter(|closed| closed.since == *since);
-                let Some(closed) = closed else { return Ok(false) };
-                let confirmed = empty.iter().filter(|id| closed.partitions.remove(id)).count();
-                return Ok(closed.members.remove(node) || confirmed > 0);
+                let Some((members, partitions)) = self.store_table.awaited(*since) else { return Ok(false) };
+                let confirmed = empty.iter().filter(|id| partitions.remove(id)).count();
+                return Ok(members.remove(node) || confirmed > 0);
+            }
+            StoreCommand::Cancel { since, reason } if self.closed_prefix().is_some() => {
+                return Ok(self.cancel_prefix_rule(*since, reason));
             }
             StoreCommand::Cancel { since, reason } => {
                 let closed = self.store_table.closed.take_if(|it| it.since == *since && it.next.is_some());
@@ -217,13 +271,18 @@ impl ClusterMap {
         Ok(true)
     }
 
-    /// Takes the second step once all have confirmed. A member that is down serves nothing by its old map.
-    pub(super) fn open_confirmed_database(&mut self) {
-        let members = &self.members;
-        let is_awaited = |node| members.get(&node).is_some_and(super::Member::is_alive);
+    /// Whether a change waits for no more confirmations. A member that is down serves nothing by its old map.
+    fn is_confirmed(&self, members: &BTreeSet<NodeId>, partitions: &BTreeSet<PartitionId>) -> bool {
+        let is_awaited = |node| self.members.get(node).is_some_and(super::Member::is_alive);
+        partitions.is_empty() && !members.iter().any(is_awaited)
+    }
+
+    /// Takes the second step once all have confirmed.
+    pub(super) fn open_confirmed(&mut self) {
+        self.open_confirmed_prefix();
         let is_confirmed =
-            |it: &mut ClosedDatabase| it.partitions.is_empty() && !it.members.iter().copied().any(is_awaited);
-        let Some(closed) = self.store_table.closed.take_if(is_confirmed) else { return };
+            self.closed_database().is_some_and(|it| self.is_confirmed(&it.members, &it.partitions));
+        let Some(closed) = self.store_table.closed.take_if(|_| is_confirmed) else { return };
         let next = closed.next.map(|store| Store { home: self.choose_home(&store), ..store });
         let stores = self.store_table.edit();
         stores.note_emptied(closed.db, closed.since);
@@ -277,6 +336,7 @@ impl ClusterMap {
                 self.store_table.edit().remove_indexes(ids);
                 Ok(())
             }
+            StoreRequest::SetPrefixRule(prefix, parts) => self.close_prefix(ticket, prefix, *parts),
             StoreRequest::Drop(name) if name == DEFAULT_STORE => Err(StoreError::IsDefault),
             StoreRequest::Drop(name) => {
                 let db = named(name)?.db;
@@ -314,17 +374,26 @@ impl ClusterMap {
         next: Option<Store>,
         search: Option<Search>,
     ) -> Result<(), StoreError> {
-        let with_data = self.iter().filter(|(_, it)| next.is_some() && (it.primary.is_some() || it.is_lost));
-        let partitions: BTreeSet<PartitionId> = with_data.map(|(id, _)| id).collect();
-        if self.unavailable().any(|id| partitions.contains(&id)) {
-            return Err(StoreError::Unavailable);
-        }
-        let members = self.members.values().filter(|it| it.is_alive() && !it.is_witness());
-        let members = members.map(|it| it.node).collect();
+        let partitions = match next {
+            Some(_) => self.partitions_with_data().ok_or(StoreError::Unavailable)?,
+            None => BTreeSet::new(),
+        };
+        let members = self.serving_members();
         let since = self.store_table.edit().version();
         self.store_table.closed =
             Some(ClosedDatabase { db, since, next, members, partitions, ticket, search });
         Ok(())
+    }
+
+    /// The partitions that may have keys; `None` if one of them is unavailable.
+    fn partitions_with_data(&self) -> Option<BTreeSet<PartitionId>> {
+        let with_data = self.iter().filter(|(_, it)| it.primary.is_some() || it.is_lost);
+        let partitions: BTreeSet<PartitionId> = with_data.map(|(id, _)| id).collect();
+        (!self.unavailable().any(|id| partitions.contains(&id))).then_some(partitions)
+    }
+
+    fn serving_members(&self) -> BTreeSet<NodeId> {
+        self.members.values().filter(|it| it.is_alive() && !it.is_witness()).map(|it| it.node).collect()
     }
 
     /// A partition without another store, at the primary with the fewest stores.
@@ -346,7 +415,7 @@ mod tests {
     use crate::MapCommand;
     use stdx::stores::{StoreRule, StoreRules};
 
-    fn cluster(members: u64) -> ClusterMap {
+    pub(super) fn cluster(members: u64) -> ClusterMap {
         let mut map = ClusterMap::default();
         map.apply(&MapCommand::bootstrap(1, 4, 1));
         for node in 1..=members {
@@ -360,7 +429,7 @@ mod tests {
         StoreDefinition { name: name.to_owned(), db: None, rules }
     }
 
-    fn ask(map: &mut ClusterMap, ticket: u64, request: StoreRequest) -> Option<Refusal> {
+    pub(super) fn ask(map: &mut ClusterMap, ticket: u64, request: StoreRequest) -> Option<Refusal> {
         map.apply(&MapCommand::Stores(StoreCommand::Request { ticket, request, databases: 254 })).refused
     }
 

@@ -11,7 +11,7 @@ use crate::table::{Group, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run};
 use std::sync::LazyLock;
 use stdx::crc16::{SLOTS, hash_tag, slot_of};
-use stdx::{PartitionId, Slot};
+use stdx::{PartitionId, PrefixRules, Slot};
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "clusterscan",
@@ -88,13 +88,13 @@ pub(super) fn write_cursor(cursor: u64, partitions: u16, only: Option<Slot>) -> 
 }
 
 /// The slot of all keys that match, if the pattern has no wildcard or a whole hash tag before the first.
-fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
+fn slot_of_pattern(pattern: &[u8], rules: &PrefixRules) -> Option<Slot> {
     let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
-    (literal == pattern || hash_tag(literal) != literal).then(|| slot_of(literal))
+    (literal == pattern || hash_tag(literal) != literal).then(|| rules.slot_of(literal))
 }
 
 /// `CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]`.
-pub(super) fn parse(args: Args<'_>, partitions: u16) -> Outcome<ScanRequest> {
+pub(super) fn parse(args: Args<'_>, partitions: u16, rules: &PrefixRules) -> Outcome<ScanRequest> {
     let mut asked = None;
     let mut others = Vec::new();
     for option in args.tail(2).chunks(2) {
@@ -114,7 +114,7 @@ pub(super) fn parse(args: Args<'_>, partitions: u16) -> Outcome<ScanRequest> {
     if asked.zip(split_tagged(args.at(1))).is_some_and(|(asked, (slot, _))| asked != slot) {
         return Err(CommandError::Other("Cursor slot mismatch with SLOT argument"));
     }
-    let slot = asked.or_else(|| slot_of_pattern(request.pattern.as_ref()?));
+    let slot = asked.or_else(|| slot_of_pattern(request.pattern.as_ref()?, rules));
     let cursor = match slot.map(|slot| start_of(slot, partitions)) {
         Some(start) if split_cursor(cursor).0 > split_cursor(start).0 => PAST_THE_END,
         Some(start) => cursor.max(start),

@@ -14,8 +14,7 @@ use crate::attributes::check_tags;
 use crate::error::{CommandError, Outcome, integer};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
-use stdx::crc16::slot_of;
-use stdx::{PartitionId, Slot};
+use stdx::{Layout, PartitionId, PrefixRules, Slot};
 use store::EntryRef;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
@@ -119,10 +118,10 @@ pub(crate) enum Scanned {
     Scores,
 }
 
-/// Reads the arguments; the error is the whole error reply.
-pub fn parse_scan(command: &Command, args: Args<'_>, partitions: u16) -> Result<ScanRequest, String> {
+/// Reads the arguments of a scan of `db`; the error is the whole error reply.
+pub fn parse_scan(command: &Command, args: Args<'_>, layout: &Layout, db: u8) -> Result<ScanRequest, String> {
     let parsed = if cluster_scan::has_tagged_cursor(command) {
-        cluster_scan::parse(args, partitions)
+        cluster_scan::parse(args, layout.width(db), layout.prefix_rules())
     } else if command.has(Properties::SCANS_TAG) {
         parse_of_tag(args)
     } else {
@@ -224,6 +223,7 @@ pub fn cursor_after(partition: PartitionId, next: u64, partitions: u16) -> u64 {
 pub fn scan_partition(
     ctx: &ReadCtx<'_>,
     request: &ScanRequest,
+    rules: &PrefixRules,
     cursor: u64,
     count: usize,
     looked_at: &mut usize,
@@ -234,7 +234,7 @@ pub fn scan_partition(
         let matches = request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
         let wanted = request.type_name.as_ref();
         if matches
-            && request.form.slot().is_none_or(|slot| slot_of(key) == slot)
+            && request.form.slot().is_none_or(|slot| rules.slot_of(key) == slot)
             && wanted.is_none_or(|wanted| entry.type_name().as_bytes().eq_ignore_ascii_case(wanted))
         {
             keys.push(key.to_vec());
@@ -260,7 +260,12 @@ mod tests {
 
     fn request(argv: &[&str]) -> Result<ScanRequest, String> {
         let argv: Vec<&[u8]> = argv.iter().map(|arg| arg.as_bytes()).collect();
-        parse_scan(&COMMANDS[0], Args::new(&argv), 1)
+        parse_scan(
+            &COMMANDS[0],
+            Args::new(&argv),
+            &Layout::new(1, &stdx::stores::Stores::default(), None, None),
+            0,
+        )
     }
 
     #[test]

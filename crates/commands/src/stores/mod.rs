@@ -3,6 +3,7 @@
 pub mod definition;
 mod info;
 pub mod placement;
+pub mod prefix_rules;
 
 use crate::acl::Permission;
 use crate::agree::Plan;

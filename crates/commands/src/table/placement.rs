@@ -47,12 +47,21 @@ impl Command {
     ) {
         if let Some(home) = self.home(layout, db) {
             partitions.extend([home]);
-        } else if self.run.is_everywhere() || (self.derives_keys() && sort::reaches_other_slots(args)) {
+        } else if self.run.is_everywhere()
+            || (self.derives_keys() && sort::reaches_other_slots(args, layout.prefix_rules()))
+        {
             partitions.extend(layout.all());
         } else {
             let keys = self.key_positions(args).filter_map(|at| args.get(at));
             partitions.extend(keys.map(|key| layout.partition_of(db, key)));
         }
+    }
+
+    /// Whether it has to wait because it might read or move keys with the closed prefix without naming them.
+    #[inline]
+    pub fn awaits_closed_prefix(&self, args: Args<'_>, layout: &Layout) -> bool {
+        layout.has_closed_prefix()
+            && (self.derives_keys_from(args) || self.run.is_everywhere() && self.first_database().is_some())
     }
 
     /// The argument from which on every number names a database, if it takes any.

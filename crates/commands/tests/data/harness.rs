@@ -217,7 +217,12 @@ impl Cluster {
 
     fn scan(&mut self, command: &Command, args: Args<'_>, out: &mut Vec<u8>) {
         let (db, now, partitions) = (self.db, self.now, self.partitions);
-        let request = match scan::parse_scan(command, args, partitions) {
+        let request = match scan::parse_scan(
+            command,
+            args,
+            &stdx::Layout::new(partitions, &Default::default(), None, None),
+            db,
+        ) {
             Ok(request) => request,
             Err(error) => return Reply::new(out, self.version).error(&error),
         };
@@ -231,7 +236,15 @@ impl Cluster {
             let mut accesses = self.accesses(&BTreeSet::from([id.0]));
             let ctx = ReadCtx::new(db, now, partitions, &mut accesses);
             let count = request.count - looked_at;
-            let next = scan::scan_partition(&ctx, &request, inner, count, &mut looked_at, &mut keys);
+            let next = scan::scan_partition(
+                &ctx,
+                &request,
+                &stdx::prefix_rules::NO_PREFIX_RULES,
+                inner,
+                count,
+                &mut looked_at,
+                &mut keys,
+            );
             cursor = scan::cursor_after(id, next, partitions);
             if cursor == 0 || looked_at >= request.count {
                 break;

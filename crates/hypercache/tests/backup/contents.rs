@@ -123,6 +123,23 @@ fn stored_backups_with_stores_indexes_and_tags_are_restored() {
     }
 }
 
+/// A new cluster wrote the stored file, after `PLACEMENT SET jobs: 2`, `PLACEMENT DEL dramatiq:` and `SET jobs:a:b:c v`.
+#[test]
+fn prefix_rules_come_back_unless_keys_are_in_their_way() {
+    const RULES: &str = "bull: 1 jobs: 2 laravel-database-queues: 1 laravel_database_queues: 1";
+    let (source, file) = (&cluster(1, &[])[0], scratch_file());
+    succeeds(&mut restore(std::path::Path::new(FIXTURE).with_file_name("format-1-placement.rdb"), source));
+    source.client().check(&[("PLACEMENT LIST", RULES), ("GET jobs:a:b:c", "v")]);
+    succeeds(&mut backup(&file, source));
+    let target = cluster(2, &[]);
+    target[0].client().check(&[("SET jobs:own 1", "OK")]);
+    let report = succeeds(restore(&file, &target[0]).arg("--replace"));
+    assert!(report.contains(r#"the rule for the prefix "jobs:" stays as it is"#), "{report}");
+    target[1].client().check(&[("MGET jobs:own jobs:a:b:c", "1 v")]);
+    succeeds(restore(&file, &target[0]).arg("--flush"));
+    target[1].client().check(&[("PLACEMENT LIST", RULES), ("GET jobs:a:b:c", "v")]);
+}
+
 #[test]
 fn keys_in_the_way_of_a_placement_are_named_before_anything_changes() {
     let (source, target, file) = (&cluster(1, &[])[0], &cluster(1, &[])[0], scratch_file());

@@ -6,7 +6,9 @@ use commands::top_keys::tracking;
 use protocol::{Reply, Value};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use stdx::PartitionId;
+use stdx::stores::Stores;
 
 const NO_REPLY: &str = "ERR a node answered with something that is not a reply";
 
@@ -17,6 +19,8 @@ pub(crate) struct ScanPlan {
     /// The cursor to return if all parts were scanned to their end.
     pub(crate) next: u64,
     pub(crate) partitions: u16,
+    /// They have the prefix rules.
+    pub(crate) stores: Arc<Stores>,
     pub(crate) form: scan::CursorForm,
 }
 
@@ -44,7 +48,7 @@ impl ScanPlan {
         }
         let (end, inner) = scan::split_cursor(next);
         let is_before = |key: &[u8]| {
-            let partition = PartitionId::of_key(key, self.partitions);
+            let partition = self.stores.prefix_rules().partition_of(key, self.partitions);
             partition < end || (partition == end && inner != 0)
         };
         let entries = found.chunks(self.form.elements_per_key());

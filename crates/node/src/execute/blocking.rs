@@ -11,7 +11,6 @@ use commands::table::Blocking;
 use commands::{Access, Args, Command, Properties, ReadCtx};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stdx::PartitionId;
 
 impl Executor<'_> {
     /// Blocks `client` on the keys of a command; returns true instead if it might find data now.
@@ -164,6 +163,7 @@ impl Executor<'_> {
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
         let mut context = ReadCtx::new(self.db, self.wall, self.partition_locks.len(), &mut accesses);
+        context.follow(self.layout.prefix_rules());
         context.touch = false;
         (blocking.ready)(&mut context, args)
     }
@@ -180,12 +180,9 @@ impl Executor<'_> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
-            // An await is cancelled where it was registered, even if the store has been placed anew since.
-            let id = match routes {
-                [only] => only.partition,
-                _ => PartitionId::of_key(key, self.partition_locks.len()),
-            };
-            if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
+            // An await is cancelled where it was registered, even if its key has been placed anew since.
+            let known = self.layout.is_original().then(|| self.layout.partition_of(self.db, key));
+            for (_, state) in states.iter_mut().filter(|(held, _)| known.is_none_or(|id| id == *held)) {
                 let place = (self.db, state.store.hash(key));
                 state.cancel_await(place, blocked_at, reply_to, self.wall, self.woken);
             }

@@ -130,14 +130,15 @@ impl NodeHost<'_> {
         figures
     }
 
-    /// Visits the keys of database 0 in a slot's partition, with their slots, until `visit` returns false.
+    /// Visits the keys of database 0 in a slot's partition, with the slots that place them, until `visit` returns false.
     fn scan_partition_of(&self, slot: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> bool) {
         const SCAN_STEP: usize = 256;
         let partitions = self.shared.node.partition_locks().len();
         if partitions == 0 {
             return;
         }
-        let partition = self.shared.node.routing().layout().partition_of_slot(0, slot);
+        let routing = self.shared.node.routing();
+        let partition = routing.layout().partition_of_slot(0, slot);
         let mut cursor = 0;
         let mut more = true;
         let now = self.shared.node.clock.wall();
@@ -150,7 +151,7 @@ impl NodeHost<'_> {
                 }
                 more = true;
                 cursor = state.store.scan(0, cursor, SCAN_STEP, now, &mut |key, _| {
-                    more = more && visit(stdx::crc16::slot_of(key), key);
+                    more = more && visit(routing.layout().prefix_rules().slot_of(key), key);
                 });
                 more &= cursor != 0;
             });

@@ -102,7 +102,7 @@ impl Routing {
             followed: map.assignments.iter().map(followed).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             primary_epochs: map.assignments.iter().map(|a| a.primary_epoch()).collect(),
-            layout: Layout::new(map.partitions, map.stores(), map.closed_database().map(|it| it.db)),
+            layout: map.layout(),
             map,
             me,
         }

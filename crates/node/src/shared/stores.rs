@@ -1,11 +1,15 @@
 //! The stores on this node: what a change of them means here, and how far the workers have followed it.
 
+use crate::partition::closed_prefix::Finding;
 use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Routing, Shared};
-use cluster::{ClosedDatabase, ClusterMap, StoreCommand, StoreError};
+use cluster::{ClosedDatabase, ClosedPrefix, ClusterMap, StoreCommand, StoreError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::stores::Stores;
+
+/// Keys that a node looks at in one tick, while it searches for a closed prefix: half a millisecond of work.
+const SEARCHED_KEYS_MAX: usize = 8_192;
 
 /// What the workers tell each other about stores.
 pub(crate) struct StoreProgress {
@@ -66,7 +70,7 @@ impl Shared {
         for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
             let mut state = handle.state.lock();
             if state.primary_epoch != assignment.primary_epoch()
-                || !state.empty_databases(map.stores(), now, wall)
+                || !state.empty_databases(map, handle.id, now, wall)
             {
                 continue;
             }
@@ -105,5 +109,31 @@ impl Shared {
             node,
             empty,
         })
+    }
+
+    /// The same for the closed prefix. Each call searches some more keys.
+    pub(crate) fn report_on_prefix(&self, closed: &ClosedPrefix, routing: &Routing) -> Option<StoreCommand> {
+        let (since, node) = (closed.since, self.node.me());
+        if self.store_progress.obeyed() < since {
+            return None;
+        }
+        let (partition_locks, wall) = (self.node.partition_locks(), self.node.clock.wall());
+        let (mut empty, mut is_complete, mut budget) = (Vec::new(), true, SEARCHED_KEYS_MAX);
+        for &id in &closed.partitions {
+            let Some(primary_epoch) = routing.own_primary_epoch(id) else { continue };
+            let mut state = partition_locks.get(id)?.state.lock();
+            state.check_primary(primary_epoch).ok()?;
+            match state.search_prefix(closed, routing.layout(), wall, &mut budget) {
+                Finding::NoKey => empty.push(id),
+                Finding::NotYet if budget == 0 => return None,
+                Finding::NotYet => is_complete = false,
+                Finding::KeyIn(db) => {
+                    let reason = StoreError::PrefixHasKeys(closed.prefix.clone(), db);
+                    return Some(StoreCommand::Cancel { since, reason });
+                }
+            }
+        }
+        let is_news = closed.members.contains(&node) || !empty.is_empty();
+        (is_complete && is_news).then_some(StoreCommand::Confirm { since, node, empty })
     }
 }

@@ -173,7 +173,7 @@ impl Shared {
                 before.assignment(handle.id),
                 assignment,
             );
-            let has_emptied = state.empty_databases(map.stores(), now, self.node.clock.wall());
+            let has_emptied = state.empty_databases(map, handle.id, now, self.node.clock.wall());
             let void = has_emptied.then(|| state.store.take_garbage());
             self.node.count(self.node.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
             if let Some(primary) = state.primary().filter(|_| self.node.config.wait_for_in_sync) {

@@ -30,7 +30,7 @@ impl Scratch {
     pub(crate) fn filled(
         stores: impl Iterator<Item = (PartitionId, Partition)>,
         copies: &[u8],
-        partitions: u16,
+        partition_of: impl Fn(&[u8]) -> PartitionId,
         now: Wall,
     ) -> Option<Vec<Scratch>> {
         let of = |(id, store)| Scratch { id, store, record: RecordBuilder::new(), touched: Vec::new() };
@@ -38,7 +38,7 @@ impl Scratch {
         for effect in effect::decode(copies) {
             let effect = effect.ok()?;
             let key = effect.key()?;
-            let at = all.binary_search_by_key(&PartitionId::of_key(key, partitions), |it| it.id).ok()?;
+            let at = all.binary_search_by_key(&partition_of(key), |it| it.id).ok()?;
             let store = &mut all[at].store;
             store.apply(&effect, store.hash(key), now).then_some(())?;
         }
@@ -47,7 +47,13 @@ impl Scratch {
 
     /// One that has all copies.
     pub(crate) fn single(copies: &[u8], hash_seed: u64, now: Wall) -> Option<Scratch> {
-        Scratch::filled([(PartitionId(0), Partition::new(hash_seed))].into_iter(), copies, 1, now)?.pop()
+        Scratch::filled(
+            [(PartitionId(0), Partition::new(hash_seed))].into_iter(),
+            copies,
+            |_| PartitionId(0),
+            now,
+        )?
+        .pop()
     }
 
     /// Gives it the TTLs of the stores, as a primary has them.

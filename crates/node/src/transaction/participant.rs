@@ -279,6 +279,9 @@ impl Executor<'_> {
             _ => (find(arguments)?, arguments, None),
         };
         let args = Args::new(argv);
+        if command.awaits_closed_prefix(args, self.layout) {
+            return Err(UNAVAILABLE);
+        }
         self.begin_command(step, command, args, copies.is_some())?;
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
@@ -415,8 +418,7 @@ impl Executor<'_> {
     }
 
     fn lock_of(&self, key: &[u8]) -> Lock {
-        let (slot, hash) = stdx::key::slot_and_hash(self.shared.node.hash_seed(), key);
-        (self.layout.partition_of_slot(self.db, slot), hash)
+        self.layout.locate(self.layout.slot_map(self.db), self.shared.node.hash_seed(), key)
     }
 
     fn compare_watched(

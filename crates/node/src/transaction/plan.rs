@@ -115,7 +115,9 @@ impl Planner<'_> {
         }
         let derives_keys = command.derives_keys_from(args);
         // A participant of 0.2.0 may have refused to run such a SORT in one step.
-        let fetches_keys = derives_keys && (sort::reaches_other_slots(args) || self.rounds.checks_sizes);
+        let fetches_keys = derives_keys
+            && (sort::reaches_other_slots(args, self.routing.layout().prefix_rules())
+                || self.rounds.checks_sizes);
         let partitions = partitions_of(self.routing, self.operation.db, command, args);
         match command.run {
             _ if self.rounds.checks_sizes && cross_shard::stores_from_keys(command, args) => {
@@ -273,13 +275,17 @@ impl Planner<'_> {
             return Next::Done(Answer::Result(self.run(participant, Action::Run, args.as_slice())));
         }
         let partitions = self.routing.partitions();
-        let form = match scan::parse_scan(self.command, args, partitions) {
+        let form = match scan::parse_scan(self.command, args, self.routing.layout(), self.operation.db) {
             Ok(request) => request.form,
             Err(text) => return self.error(&text),
         };
         let slots = self.at_all_primaries(Action::Run, args.as_slice());
         let lasts = self.rounds.participants.iter().filter_map(|it| Some(it.routes.last()?.partition));
-        Next::Done(Answer::Scan(ScanPlan { lasts: lasts.collect(), next: 0, partitions, form }, slots))
+        let stores = std::sync::Arc::clone(self.routing.map.stores());
+        Next::Done(Answer::Scan(
+            ScanPlan { lasts: lasts.collect(), next: 0, partitions, stores, form },
+            slots,
+        ))
     }
 }
 

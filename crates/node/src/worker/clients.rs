@@ -182,9 +182,9 @@ impl Clients {
                 multi.spoiled |=
                     dropped.contains(multi.db) || multi.queue.iter().any(|it| dropped.contains(it.db));
             }
-            for watched in
-                watches.iter_mut().filter(|it| stores.emptied_at(it.db) != former.emptied_at(it.db))
-            {
+            let has_new_rules = stores.prefix_rules_changed_at() != former.prefix_rules_changed_at();
+            let may_have_moved = |db| has_new_rules || stores.emptied_at(db) != former.emptied_at(db);
+            for watched in watches.iter_mut().filter(|it| may_have_moved(it.db)) {
                 watched.token = WatchToken::CHANGED;
             }
         }

@@ -461,8 +461,7 @@ impl Placing<'_> {
     /// Where a key is.
     #[inline(always)]
     fn place(&self, key: &[u8]) -> KeyLocation {
-        let (slot, hash) = stdx::key::slot_and_hash(self.seed, key);
-        let partition = self.slot_map.partition_of(slot);
+        let (partition, hash) = self.routing.layout().locate(self.slot_map, self.seed, key);
         let here = self.routing.own_primary_epoch(partition).is_some();
         KeyLocation { db: self.db, partition, locator: Locator::from(hash), here }
     }

@@ -88,8 +88,7 @@ pub(crate) fn partitions_of(
     args: Args<'_>,
     meta: &Meta<'_>,
 ) -> Option<SmallVec<[PartitionId; 2]>> {
-    let count = env.routing.partitions();
-    if count == 0 {
+    if env.routing.partitions() == 0 {
         return None;
     }
     if !meta.partitions.is_empty() {
@@ -100,15 +99,16 @@ pub(crate) fn partitions_of(
     {
         return Some(SmallVec::from_slice(&[location.partition]));
     }
-    if let Some(home) = env.routing.layout().home(meta.db) {
+    let layout = env.routing.layout();
+    if let Some(home) = layout.home(meta.db) {
         return Some(SmallVec::from_iter([home]));
     }
     let mut partitions: SmallVec<[PartitionId; 2]> = match meta.scope {
-        Scope::Watch => SmallVec::from_iter([PartitionId::of_key(args.at(1), count)]),
+        Scope::Watch => SmallVec::from_iter([layout.partition_of(meta.db, args.at(1))]),
         _ => command
             .key_positions(args)
             .filter_map(|index| args.get(index))
-            .map(|key| PartitionId::of_key(key, count))
+            .map(|key| layout.partition_of(meta.db, key))
             .collect(),
     };
     if partitions.len() > 1 {

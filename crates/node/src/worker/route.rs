@@ -174,7 +174,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     let mut partitions = partitions_of(&worker.env, command, args, meta)?;
     let may_read_anywhere = meta.scope == Scope::Keys
         && command.derives_keys()
-        && commands::generic::sort::reaches_other_slots(args)
+        && commands::generic::sort::reaches_other_slots(args, worker.env.routing.layout().prefix_rules())
         && worker.env.routing.layout().home(meta.db).is_none();
     if may_read_anywhere {
         partitions = SmallVec::from_vec(worker.env.routing.all());

@@ -18,7 +18,9 @@ use stdx::Mono;
 
 /// Longest that a database stays closed to find out whether it is empty: enough for a failover.
 const CLOSED_MAX: Duration = Duration::from_secs(4);
-/// Pause before a report on the closed database is sent again.
+/// The same for a prefix, for which every primary looks at all its keys: enough for 100 million on one node.
+const PREFIX_CLOSED_MAX: Duration = Duration::from_secs(90);
+/// Pause before a report on the closed database or prefix is sent again.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The changes of stores that a worker takes part in.
@@ -28,7 +30,7 @@ pub(crate) struct StoreChanges {
     /// The drop of the indexes that a deferred flush waits for.
     pub(crate) for_flush: Option<Proposal>,
     pub(crate) configured: Configured,
-    /// When it saw the closed database first.
+    /// When it saw the closed database or prefix first.
     pub(crate) closed_at: Mono,
     pub(crate) report_at: Mono,
     is_reporting: Arc<AtomicBool>,
@@ -48,18 +50,26 @@ impl StoreChanges {
     }
 
     pub(super) fn is_busy(&self, env: &Env) -> bool {
-        !self.asked.is_empty() || env.routing.layout().closed().is_some()
+        !self.asked.is_empty() || env.routing.map.is_changing_stores()
     }
 
-    /// Tells the cluster what this node knows of the closed database.
+    /// Tells the cluster what this node knows of the closed database or prefix.
     pub(crate) fn report(&mut self, env: &Env) {
         let is_due = env.now >= self.report_at && !self.is_reporting.load(Ordering::Acquire);
-        let Some(closed) = env.routing.map.closed_database().filter(|_| is_due) else { return };
-        let is_overdue = closed.next.is_some() && env.now.since(self.closed_at) > CLOSED_MAX;
-        let cancel = StoreCommand::Cancel { since: closed.since, reason: StoreError::Unavailable };
-        let Some(report) = env.shared.report_on(closed, &env.routing).or(is_overdue.then_some(cancel)) else {
-            return;
+        let (map, waited) = (&env.routing.map, env.now.since(self.closed_at));
+        let cancel_if =
+            |is_overdue: bool, since, reason| is_overdue.then_some(StoreCommand::Cancel { since, reason });
+        let report = match (map.closed_database(), map.closed_prefix()) {
+            _ if !is_due => None,
+            (Some(closed), _) => env.shared.report_on(closed, &env.routing).or_else(|| {
+                cancel_if(closed.next.is_some() && waited > CLOSED_MAX, closed.since, StoreError::Unavailable)
+            }),
+            (_, Some(closed)) => env.shared.report_on_prefix(closed, &env.routing).or_else(|| {
+                cancel_if(waited > PREFIX_CLOSED_MAX, closed.since, StoreError::PrefixUnavailable)
+            }),
+            (None, None) => None,
         };
+        let Some(report) = report else { return };
         self.report_at = env.now + REPORT_PAUSE;
         self.is_reporting.store(true, Ordering::Release);
         let is_reporting = Arc::clone(&self.is_reporting);

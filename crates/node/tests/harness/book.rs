@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use stdx::{Epoch, PartitionId, Seq};
 
 /// What there is of one partition since it was last emptied or copied.
+#[derive(Clone)]
 struct Page {
     born: Epoch,
     last: Seq,
@@ -26,6 +27,11 @@ pub(crate) struct Book {
 }
 
 impl Book {
+    /// As it is now.
+    pub(crate) fn copy(&self) -> Book {
+        Book { pages: Mutex::new(self.pages.lock().clone()), ..Book::default() }
+    }
+
     /// Tells the node that all is on disk, if it waits for that.
     pub(crate) fn sync(&self, shared: &Shared) {
         if self.confirms() && !self.is_stuck.load(Ordering::Relaxed) {

@@ -351,7 +351,7 @@ impl Cluster {
 
     /// The partition of `key`.
     pub(crate) fn partition_of(&self, key: &str) -> PartitionId {
-        PartitionId::of_key(key.as_bytes(), self.setup.partitions)
+        self.control.map.stores().prefix_rules().partition_of(key.as_bytes(), self.setup.partitions)
     }
 
     /// In-sync members of the partition of `key` apart from its primary.

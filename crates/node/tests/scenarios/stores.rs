@@ -1,5 +1,6 @@
 //! Stores: every node obeys a change once it is answered, and a dropped store leaves nothing behind.
 
+mod prefix_rules;
 mod together;
 
 use crate::harness::client::{ClientId, text};

@@ -1,12 +1,14 @@
-//! Makes the stores, indexes, functions and users those of the source.
+//! Makes the stores, prefix rules, indexes, functions and users those of the source.
 
-use super::connection::Connection;
+use super::connection::{Connection, Rejected};
 use super::context::Context;
 use anyhow::{Context as _, Result, anyhow, bail};
 use commands::stores::definition::{self, describe};
-use rdb::backup::{ERROR_FIELD, INDEX_FIELD, STORE_FIELD, USER_FIELD};
+use commands::stores::prefix_rules;
+use rdb::backup::{ERROR_FIELD, INDEX_FIELD, PLACEMENT_FIELD, STORE_FIELD, USER_FIELD};
 use rdb::{RdbReader, Record, dump_libraries};
 use std::collections::BTreeMap;
+use stdx::PrefixRules;
 use stdx::stores::{IndexDefinition, StoreDefinition};
 
 /// What a backup holds beside its keys.
@@ -14,6 +16,8 @@ use stdx::stores::{IndexDefinition, StoreDefinition};
 pub struct Metadata {
     /// The stores, by database.
     pub stores: BTreeMap<usize, StoreDefinition>,
+    /// `None` if its cluster has never had any.
+    pub prefix_rules: Option<PrefixRules>,
     /// The definitions of the search indexes.
     pub indexes: Vec<IndexDefinition>,
     /// The code of each library of functions.
@@ -32,6 +36,10 @@ impl Metadata {
                 Ok(STORE_FIELD) => {
                     let store = definition::parse_line(&value).map_err(|why| anyhow!("a store: {why}"))?;
                     self.stores.insert(store.db.context("a store has no database")?.into(), store);
+                }
+                Ok(PLACEMENT_FIELD) => {
+                    self.prefix_rules =
+                        Some(prefix_rules::decode(&value).context("its prefix rules are damaged")?);
                 }
                 Ok(INDEX_FIELD) => {
                     self.indexes
@@ -64,6 +72,7 @@ impl Metadata {
         }
         if is_cluster {
             self.adopt_stores(cx, own).await?;
+            self.adopt_prefix_rules(cx, own).await?;
             self.adopt_indexes(cx, own).await?;
             self.adopt_users(cx, own).await?;
         }
@@ -93,6 +102,21 @@ impl Metadata {
                 None => format!("STORE CREATE {name} DB {db} {rules}"),
             };
             run(line).await?;
+        }
+        Ok(())
+    }
+
+    /// Rules decide only how fast the keys are served, so one that this cluster cannot take does not stop the link.
+    async fn adopt_prefix_rules(&self, cx: &Context, own: &mut Connection<'_>) -> Result<()> {
+        let stores = cx.shared.stores();
+        for (prefix, parts) in self.prefix_rules.iter().flat_map(|it| stores.prefix_rules().changes_to(it)) {
+            let is_final = |it: &Rejected| it.reply.starts_with("ERR ");
+            match own.ask(&prefix_rules::command(prefix, parts)).await {
+                Err(error) if error.downcast_ref().is_some_and(is_final) => {
+                    tracing::warn!(prefix, %error, "a prefix rule differs from the source's until the next full sync");
+                }
+                answer => drop(answer?),
+            }
         }
         Ok(())
     }

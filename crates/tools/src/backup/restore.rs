@@ -1,4 +1,4 @@
-//! Restores a backup: checks all of the file, then loads stores, functions and keys, and users last.
+//! Restores a backup: checks all of the file, then loads stores, prefix rules, functions and keys, and users last.
 
 use super::BUFFER_BYTES;
 use super::contents::Contents;
@@ -6,13 +6,16 @@ use super::location::{Input, Location};
 use super::pick::{self, Wanted};
 use super::stores::Stores;
 use crate::import::address::Address;
+use crate::import::link::LinkError;
 use crate::import::progress::Progress;
 use crate::import::target::Target;
 use crate::import::{Existing, Import, Outcome};
 use anyhow::{Context, Result, anyhow, ensure};
+use commands::stores::prefix_rules;
 use protocol::Value;
 use rdb::RdbReader;
 use std::io::{BufRead, BufReader};
+use stdx::PrefixRules;
 
 const DEFAULT_USER: &[u8] = b"default";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
@@ -96,6 +99,7 @@ impl Checked {
         let Checked { file, contents } = self;
         let mut import = Import::default();
         stores.create(target)?;
+        let rules_report = restore_prefix_rules(target, contents.metadata.prefix_rules.as_ref())?;
         import.snapshot(
             RdbReader::of_backup(file).with_any_size(),
             Some(contents.bytes),
@@ -110,12 +114,39 @@ impl Checked {
         );
         let mut outcome = import.outcome(target, None, progress);
         outcome.text += &stores_report;
+        outcome.text += &rules_report;
         outcome.text += &restore_indexes(target, &contents)?;
         if let Some(kept) = kept {
             outcome.text += &restore_users(target, &contents.metadata.users, kept)?;
         }
         Ok(outcome)
     }
+}
+
+/// Returns the lines of the report. Rules decide only how fast keys are served, so a refusal does not stop the restore.
+fn restore_prefix_rules(target: &mut Target, wanted: Option<&PrefixRules>) -> Result<String> {
+    let Some(wanted) = wanted else { return Ok(String::new()) };
+    let keeps_existing = target.refusals.keeps_existing;
+    let mut ask = |words: &[String]| match target.ask(&Vec::from_iter(words.iter().map(String::as_bytes))) {
+        Ok(reply) => Ok(Ok(reply)),
+        Err(error) => match error.downcast_ref() {
+            Some(LinkError::Rejected { reply, .. }) => Ok(Err(reply.clone())),
+            _ => Err(error),
+        },
+    };
+    let present = match ask(&["PLACEMENT", "LIST"].map(str::to_owned))? {
+        Ok(reply) => prefix_rules::read(&reply).context("PLACEMENT LIST has an unexpected reply")?,
+        Err(reply) => return Ok(format!("prefix rules are not restored: {reply}\n")),
+    };
+    let is_kept = |prefix: &str| keeps_existing && present.parts_of(prefix).is_some();
+    let (mut restored, mut notes) = (0, String::new());
+    for (prefix, parts) in present.changes_to(wanted).filter(|(prefix, _)| !is_kept(prefix)) {
+        match ask(&prefix_rules::command(prefix, parts))? {
+            Ok(_) => restored += 1,
+            Err(reply) => notes += &format!("the rule for the prefix {prefix:?} stays as it is: {reply}\n"),
+        }
+    }
+    Ok(if restored == 0 { notes } else { format!("prefix rules changed: {restored}\n{notes}") })
 }
 
 /// An index of the same name is replaced, unless existing things are to be kept.

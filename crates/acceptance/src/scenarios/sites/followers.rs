@@ -162,6 +162,10 @@ fn follow_metadata(source: SocketAddr, standby: SocketAddr) -> Result<()> {
         source,
         "ACL SETUSER app on >pw ~* +@all;STORE CREATE pages TTL 9000;SELECT pages;SET page v TAGS 1 t",
     )?;
+    run(source, "PLACEMENT SET jobs: 1;SET jobs:mail:1 queued")?;
+    expect(standby, "PLACEMENT LIST", "jobs:")?;
+    expect(standby, "GET jobs:mail:1", "queued")?;
+    expect(standby, "PLACEMENT DEL bull:", "READONLY")?;
     let library = "#!lua name=lib\nredis.register_function{function_name='seven',callback=function() return 7007 end,flags={'no-writes'}}";
     connect(source)?.command(&["FUNCTION", "LOAD", library])?;
     expect(standby, "AUTH app pw;FCALL seven 0", "7007")?;

@@ -112,8 +112,8 @@ pub fn derives_keys(args: Args<'_>) -> bool {
 }
 
 /// Whether such keys may lie outside the slot of the sorted key.
-pub fn reaches_other_slots(args: Args<'_>) -> bool {
-    let own = args.get(1).map(stdx::crc16::slot_of);
+pub fn reaches_other_slots(args: Args<'_>, rules: &stdx::PrefixRules) -> bool {
+    let own = args.get(1).map(|key| rules.slot_of(key));
     has_pattern(args, |pattern| pattern.makes_keys() && pattern.slot() != own)
 }
 

@@ -168,7 +168,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     ) -> Option<()> {
         let layout = self.executor.layout;
         let db = self.executor.db;
-        if layout.closed() == Some(db) {
+        if layout.closed() == Some(db) || command.awaits_closed_prefix(args, layout) {
             return None;
         }
         let mut run = command.run;

@@ -368,6 +368,14 @@ fn write_metadata(env: &Env, has_users: bool, has_stores: bool, out: &mut Vec<u8
     for store in stores.iter().filter(|_| stores.version() > 0 && has_stores) {
         file::field(file::STORE_FIELD, commands::stores::definition::line(store).as_bytes(), out);
     }
+    // A cluster that was upgraded has no rules because it never had any, which is no reason to remove another's.
+    if has_stores && (!stores.prefix_rules().is_empty() || stores.prefix_rules_changed_at() > 0) {
+        file::field(
+            file::PLACEMENT_FIELD,
+            &commands::stores::prefix_rules::encode(stores.prefix_rules()),
+            out,
+        );
+    }
     for index in stores.indexes().values().filter(|_| has_stores) {
         file::field(file::INDEX_FIELD, &commands::search::encode(index), out);
     }

@@ -56,7 +56,7 @@ impl Executor<'_> {
                 (*id, imported.remove(id).unwrap_or_else(|| Partition::new(self.shared.node.hash_seed())))
             }),
             copies,
-            self.partition_locks.len(),
+            |key| self.layout.partition_of(self.db, key),
             self.wall,
         )?;
         scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));

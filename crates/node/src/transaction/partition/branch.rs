@@ -137,6 +137,11 @@ impl Branch {
         self.touched.iter().any(|touched| is_it(touched.place.0))
     }
 
+    /// Whether one of its effects is like this.
+    pub(crate) fn has_effect(&self, is_it: impl Fn(&Effect<'_>) -> bool) -> bool {
+        effect::decode(&self.effects).flatten().any(|effect| is_it(&effect))
+    }
+
     /// The keys that it has changed.
     pub(crate) fn touched(&self) -> &[Touched] {
         &self.touched
@@ -259,8 +264,16 @@ impl State {
     }
 
     /// Takes the changes to these databases out of all branches, so that no commit brings their keys back.
-    pub(crate) fn strip_branches(&mut self, void: DatabaseSet, now: Mono) -> Result<(), PartitionStopped> {
-        while let Some(at) = self.branches.open.iter().position(|it| it.writes_to(|db| void.contains(db))) {
+    pub(crate) fn strip_branches(
+        &mut self,
+        void: DatabaseSet,
+        is_void_key: impl Fn(u8, &[u8]) -> bool,
+        now: Mono,
+    ) -> Result<(), PartitionStopped> {
+        let has_void_key =
+            |effect: &Effect<'_>| effect.key().is_some_and(|key| is_void_key(effect.db(), key));
+        let is_affected = |it: &Branch| it.writes_to(|db| void.contains(db)) || it.has_effect(has_void_key);
+        while let Some(at) = self.branches.open.iter().position(is_affected) {
             self.hide_branches();
             let branch = &mut self.branches.open[at];
             let mut kept = RecordBuilder::new();
@@ -269,6 +282,7 @@ impl State {
             };
             effects
                 .into_iter()
+                .filter(|effect| !has_void_key(effect))
                 .filter_map(|effect| effect.without(void))
                 .for_each(|effect| kept.push(&effect));
             branch.effects = kept.take();

@@ -561,10 +561,11 @@ impl Transactions {
     }
 }
 
-/// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
+/// Whether a database of this attempt is closed, or it or a prefix has been: its locks may be in the wrong partitions.
 fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
     let layout = env.routing.layout();
     let stores = env.routing.map.stores();
-    let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
+    let placed_at = |db| stores.emptied_at(db).max(stores.prefix_rules_changed_at());
+    let is_lost = |db| layout.closed() == Some(db) || placed_at(db) >= attempt.stores_version.max(1);
     !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
 }

@@ -189,13 +189,8 @@ pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> O
     let seed = env.node.hash_seed();
     let slots = env.routing.layout().slot_map(operation.db);
     let locate = |key: &&[u8]| {
-        let (slot, hash) = stdx::key::slot_and_hash(seed, key);
-        KeyLocation {
-            db: operation.db,
-            partition: slots.partition_of(slot),
-            locator: hash.into(),
-            here: true,
-        }
+        let (partition, hash) = env.routing.layout().locate(slots, seed, key);
+        KeyLocation { db: operation.db, partition, locator: hash.into(), here: true }
     };
     let mut locations: SmallVec<[KeyLocation; FEW_KEYS]> = keys.iter().map(locate).collect();
     prefetch_keys(env, &mut locations);

@@ -1,4 +1,4 @@
-//! Keeps requests away from a closed database, and from partitions that no longer have their keys.
+//! Keeps requests away from a closed database or prefix, and from partitions that no longer have their keys.
 
 use crate::transaction::decode_transaction;
 use crate::wire::{Message, Request, Route, Scope};
@@ -6,7 +6,7 @@ use crate::worker::env::Env;
 use crate::worker::request::{Invocation, Meta, Outcome, refuse};
 use commands::stores::placement::CLOSED;
 use commands::table::lookup;
-use commands::{Args, Command};
+use commands::{Args, Command, Run};
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
 use stdx::PartitionId;
@@ -59,11 +59,13 @@ pub(crate) fn pass_stores(
 ) -> ControlFlow<Option<Outcome>> {
     let Invocation { command, args, meta, .. } = *call;
     let layout = env.routing.layout();
-    if env.is_configuring || layout.closed().is_some() {
+    if env.is_configuring || layout.closed().is_some() || layout.has_closed_prefix() {
         let mut waits = false;
         let mut is_dropped = false;
-        each_use(meta.scope, meta.db, command, args, |db, _, _| {
-            waits |= env.is_configuring || layout.closed() == Some(db);
+        each_use(meta.scope, meta.db, command, args, |db, command, args| {
+            waits |= env.is_configuring
+                || layout.closed() == Some(db)
+                || command.awaits_closed_prefix(args, layout);
             is_dropped |= env.routing.dropped() == Some(db);
         });
         if waits {
@@ -90,17 +92,22 @@ pub(crate) fn agrees_with_routes(
         return true;
     }
     let mut agrees = command.refusal_between_databases(args, layout, meta.db).is_none();
+    let stores = env.routing.map.stores();
+    let has_new_rules = (layout.has_closed_prefix() || stores.prefix_rules_changed_at() > 0)
+        && !stdx::planted("trust-routes-by-former-prefix-rules");
     let mut needed: SmallVec<[PartitionId; 8]> = SmallVec::new();
     each_use(meta.scope, meta.db, command, args, |db, command, args| {
-        agrees &= layout.closed() != Some(db);
-        if !meta.scope.is_share() && env.routing.map.stores().emptied_at(db) > 0 {
+        agrees &= layout.closed() != Some(db) && !command.awaits_closed_prefix(args, layout);
+        // A script finds the partitions of its calls itself, and may have been sent to the primary of just one key.
+        let may_have_moved = has_new_rules && !matches!(command.run, Run::Script(_));
+        if !meta.scope.is_share() && (may_have_moved || stores.emptied_at(db) > 0) {
             command.add_partitions(args, layout, db, &mut needed);
         }
     });
     agrees && needed.iter().all(|id| routes.binary_search_by_key(id, |route| route.partition).is_ok())
 }
 
-/// Finds the partitions of a MULTI again, because a store may have been placed since EXEC.
+/// Finds the partitions of a MULTI again, because its keys may have been placed anew since EXEC.
 pub(crate) fn route_again(env: &Env, request: &mut Request) {
     let layout = env.routing.layout();
     if request.scope != Scope::Multi || layout.is_original() {

@@ -337,8 +337,7 @@ fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest
     let seed = worker.env.node.hash_seed();
     let layout = worker.env.routing.layout();
     let place = |request: &SingleKeyRequest<'_>| {
-        let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
-        let partition = layout.slot_map(request.db).partition_of(slot);
+        let (partition, hash) = layout.locate(layout.slot_map(request.db), seed, request.key);
         // Otherwise it is no key, but the text of a script, say.
         let here = partition == request.route.partition;
         KeyLocation { db: request.db, partition, locator: hash.into(), here }

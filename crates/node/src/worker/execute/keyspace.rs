@@ -24,7 +24,7 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let Invocation { args, meta, reply_to, .. } = *call;
         let partitions = self.env.routing.layout().width(meta.db);
-        let request = match scan::parse_scan(call.command, args, partitions) {
+        let request = match scan::parse_scan(call.command, args, self.env.routing.layout(), meta.db) {
             Ok(request) => request,
             Err(text) => {
                 Reply::new(out, meta.version).error(&text);
@@ -41,8 +41,17 @@ impl LocalRunner<'_> {
             let budget = request.count.saturating_sub(looked_at).max(1);
             let mut inner = if rank == first { begin } else { 0 };
             let done = match self.executor(meta, reply_to, |executor| {
+                let rules = executor.layout.prefix_rules();
                 executor.read_partition(*route, &mut |context| {
-                    inner = scan::scan_partition(context, &request, inner, budget, &mut looked_at, &mut keys);
+                    inner = scan::scan_partition(
+                        context,
+                        &request,
+                        rules,
+                        inner,
+                        budget,
+                        &mut looked_at,
+                        &mut keys,
+                    );
                 })
             }) {
                 Ok(done) => done,

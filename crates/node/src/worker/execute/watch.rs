@@ -14,13 +14,12 @@ use crate::worker::execute::LocalRunner;
 use crate::worker::request::Invocation;
 use cluster::FeatureLevel;
 use protocol::{Reply, Version};
-use stdx::crc16::slot_of;
 
 impl LocalRunner<'_> {
     /// The tokens of `keys`, if this node is the primary of all of them and may serve them now.
     pub(crate) fn tokens_here(&mut self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
         let token = |(db, key): &(u8, Vec<u8>)| {
-            let id = self.env.routing.layout().slot_map(*db).partition_of(slot_of(key));
+            let id = self.env.routing.layout().open_partition_of(*db, key);
             self.env.routing.own_primary_epoch(id)?;
             let route = self.env.routing.route(id);
             self.token_of(*db, key, route, None).ok().map(|(token, _)| token)

@@ -37,14 +37,13 @@ impl Notifier<'_> {
 
     /// Sends invalidations.
     fn hear_changes(&mut self, changes: &[ClientChange<'_>]) {
-        let count = self.env.routing.partitions().max(1);
         let users = self.env.shared.users.users();
         for Heard { by, db, key } in changes {
             let Some(key) = key else {
                 self.empty_all();
                 continue;
             };
-            let partition = PartitionId::of_key(key, count);
+            let partition = self.env.routing.layout().spread_partition_of(key);
             let readers = self.notify.trackers.table.forget(partition, key);
             let invalidated: Invalidation = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
             // Keys are tracked by name. A reader must not learn that a database closed to it has one too.
@@ -175,7 +174,8 @@ impl Notifier<'_> {
         if self.notify.trackers.clients.is_empty() {
             return;
         }
-        if before.partitions() != self.env.routing.partitions() {
+        let placing = |it: &Routing| (it.partitions(), it.map.stores().prefix_rules_changed_at());
+        if placing(before) != placing(&self.env.routing) {
             return self.empty_all();
         }
         let is_moved = |id: &PartitionId| before.route(*id) != self.env.routing.route(*id);

@@ -24,7 +24,7 @@ use commands::client::tracking::Mode;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use stdx::{Mono, PartitionId};
+use stdx::Mono;
 
 /// Most commands of NOLOOP clients remembered. A forgotten one causes a harmless extra invalidation.
 const OWN_MAX: usize = 10_000;
@@ -109,7 +109,6 @@ impl Notifier<'_> {
         }
         let mut reads = false;
         let mut has_script = false;
-        let count = self.env.routing.partitions().max(1);
         let table = &mut self.notify.trackers.table;
         let mut note = |command: &Command, args: Args<'_>| {
             // A script may read any of its keys.
@@ -121,7 +120,7 @@ impl Notifier<'_> {
             for arg in command.key_positions(args).filter_map(|at| args.get(at)) {
                 reads = true;
                 if !is_broadcast {
-                    table.remember(PartitionId::of_key(arg, count), arg, conn_id);
+                    table.remember(self.env.routing.layout().spread_partition_of(arg), arg, conn_id);
                 }
             }
         };
@@ -153,9 +152,8 @@ impl Notifier<'_> {
         else {
             return;
         };
-        let count = self.env.routing.partitions().max(1);
         for arg in command.key_positions(args).filter_map(|at| args.get(at)) {
-            self.notify.trackers.table.remember(PartitionId::of_key(arg, count), arg, key);
+            self.notify.trackers.table.remember(self.env.routing.layout().spread_partition_of(arg), arg, key);
         }
         self.notify.note_trackers(self.env);
         self.limit_tracked_keys();

@@ -51,8 +51,11 @@ pub(crate) fn answer_in_place(
     if reads_copies && destination != Destination::Here && local.read_copies(call, &partitions, out) {
         return true;
     }
+    // The same goes for a key that a prefix rule has placed.
+    let slot = slot_of(key);
     follows_slots
-        && redirect(local.env, conn_id, slot_of(key), destination, &mut Reply::new(out, meta.version))
+        && local.env.routing.destination(&[PartitionId::of_slot(slot, count)]) == destination
+        && redirect(local.env, conn_id, slot, destination, &mut Reply::new(out, meta.version))
 }
 
 /// The connection that a command, or a part of one, came from.

@@ -16,6 +16,7 @@ use crate::worker::route::redirect::answers_as_shard;
 use crate::worker::route::scatter::{shares_of, start_shares};
 use commands::generic::scan;
 use protocol::Reply;
+use std::sync::Arc;
 use stdx::PartitionId;
 use store::Partition;
 
@@ -27,7 +28,7 @@ const STEPS_ALONE_MIN: u64 = 4;
 pub(super) fn attempt_scan(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
     let Invocation { args, meta, reply_to, .. } = *call;
     let count = worker.env.routing.partitions();
-    let request = match scan::parse_scan(call.command, args, worker.env.routing.layout().width(meta.db)) {
+    let request = match scan::parse_scan(call.command, args, worker.env.routing.layout(), meta.db) {
         Ok(request) => request,
         Err(text) => return Some(refuse(&text, meta, out)),
     };
@@ -60,6 +61,7 @@ pub(super) fn attempt_scan(worker: &mut Worker, call: &Invocation<'_>, out: &mut
         lasts: shares.iter().map(end).collect(),
         next: scan::cursor_after(end(&next), 0, count),
         partitions: count,
+        stores: Arc::clone(worker.env.routing.map.stores()),
         form: request.form,
     };
     Some(start_shares(worker, &Invocation { meta: &meta, ..*call }, shares, Then::Scan(plan)))

@@ -62,7 +62,7 @@ pub(crate) fn follow_stores(worker: &mut Worker, before: &Arc<Routing>) {
         worker.clients.follow_stores(former, stores);
     }
     let emptied = stores.emptied_since(former.last_emptied_at()).map(|(db, _)| db);
-    wake_blocked_in(worker, emptied.chain(routing.layout().closed()).collect());
+    wake_blocked_in(worker, emptied.chain(routing.layout().closed()).collect(), before.layout());
     note_obeyed_stores(worker);
 }
 

@@ -46,7 +46,10 @@ impl fmt::Display for Failure {
 
 impl Proposal {
     pub(crate) fn new(env: &mut Env, request: StoreRequest) -> Proposal {
-        Proposal { ticket: env.random.next_u64(), request, deadline: env.now + PATIENCE, answer: None }
+        let searches_keys = matches!(request, StoreRequest::SetPrefixRule(..));
+        let deadline =
+            env.now + PATIENCE + if searches_keys { super::PREFIX_CLOSED_MAX } else { Duration::ZERO };
+        Proposal { ticket: env.random.next_u64(), request, deadline, answer: None }
     }
 
     /// Proposes it if it `is_next` and no other change is under way; returns its result once there is one.
@@ -62,7 +65,7 @@ impl Proposal {
         }
         match self.answer.as_ref().map(|answer| answer.get()) {
             None | Some(Some(ProposalOutcome::Stale)) => {
-                if !is_over && is_next && env.routing.layout().closed().is_none() {
+                if !is_over && is_next && !env.routing.map.is_changing_stores() {
                     self.propose(env);
                 }
                 is_over.then_some(Err(Failure::Busy))

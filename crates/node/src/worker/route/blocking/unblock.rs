@@ -64,10 +64,14 @@ pub(super) fn cancel_awaits(worker: &mut Worker, key: SlabId, has_attempted: boo
 }
 
 /// Has the clients that wait in these databases try again.
-pub(crate) fn wake_blocked_in(worker: &mut Worker, databases: DatabaseSet) {
+pub(crate) fn wake_blocked_in(worker: &mut Worker, databases: DatabaseSet, before: &stdx::Layout) {
     for key in worker.blocking.blocked.keys() {
         let Some(blocked) = worker.blocking.blocked.get(key) else { continue };
-        if databases.contains(blocked.request.db) && matches!(blocked.state, State::Awaiting) {
+        let (db, layout) = (blocked.request.db, worker.env.routing.layout());
+        let has_moved = |name: &[u8]| before.partition_of(db, name) != layout.partition_of(db, name);
+        if (databases.contains(db) || blocked.request.argv.iter().any(has_moved))
+            && matches!(blocked.state, State::Awaiting)
+        {
             // Their keys may be in other partitions now.
             cancel_awaits(worker, key, false);
             begin_round(worker, key);
