@@ -47,6 +47,16 @@ const PATCHES: &[Patch] = &[
 
 void luaH_free (",
     },
+    // Whether the caller of the running C function discards its results.
+    Patch {
+        file: "lapi.c",
+        old: "LUA_API int lua_gettop (",
+        new: "LUA_API int lua_isstatement (lua_State *L) {
+  return L->ci->nresults == 0;
+}
+
+LUA_API int lua_gettop (",
+    },
     // CVE-2025-49844: the collector could free a chunk's name during parsing. Keep it on the stack.
     Patch {
         file: "lparser.c",

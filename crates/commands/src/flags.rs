@@ -116,7 +116,7 @@ bit_set! {
 
 bit_set! {
     /// What the server must know about a command besides its flags. COMMAND never shows these.
-    Properties(u32) {
+    Properties(u64) {
         /// May wake a blocked client although its group and flags do not imply it.
         WAKES_CLIENTS,
         /// Appends a stream entry. Blocked readers are woken once after a run of such commands.
@@ -182,6 +182,8 @@ bit_set! {
         PARSES_SUBCOMMANDS,
         /// It chooses keys or elements at random.
         DRAWS_AT_RANDOM,
+        /// An offset among its arguments decides how long its string becomes.
+        SIZED_BY_ARGUMENT,
     }
 }
 

@@ -31,6 +31,8 @@
 //!
 //! **Messages** are published between the prepare and the commit ([`publication`]).
 //!
+//! **Rounds** follow the depth of dependence: an attempt goes on with predicted results ([`speculation`]).
+//!
 //! Requests of one worker for the same keys run in sequence as one transaction
 //! (`transaction::worker::group`): they share locks, prepare and commit.
 //!
@@ -57,6 +59,7 @@ pub(crate) mod plan;
 pub(crate) mod publication;
 pub(crate) mod round;
 pub(crate) mod shared;
+pub(crate) mod speculation;
 #[cfg(test)]
 mod tests;
 pub(crate) mod time;

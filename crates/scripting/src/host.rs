@@ -41,6 +41,12 @@ pub trait Host {
     /// in [`crate::Refusal`]. `reply` has the protocol version that the script chose with `redis.setresp`.
     fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>);
 
+    /// Like [`Host::call`], for a call that is a statement of its own. The script can tell only whether the reply is
+    /// an error, so any other reply may stand for the true one.
+    fn call_for_effect(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
+        self.call(words, reply);
+    }
+
     /// Whether the user may run this command (`redis.acl_check_cmd`); `None` if there is no such command.
     fn acl_check(&mut self, words: &[&[u8]]) -> Option<bool>;
 

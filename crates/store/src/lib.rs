@@ -105,5 +105,6 @@ pub use stream::{
     Consumer, Group, Pending, Producers, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
 pub use string::{StringBytes, StringRef};
+pub use table::{POSITIONS as SCAN_POSITIONS, scan_position};
 pub use tag_writes::TagWrites;
 pub use undo::Undo;

@@ -17,7 +17,12 @@ use std::ops::{ControlFlow, Range};
 use stdx::Random;
 
 /// One past the last position.
-pub(crate) const POSITIONS: u64 = 1 << MARK_BITS;
+pub const POSITIONS: u64 = 1 << MARK_BITS;
+
+/// The cursor from which a scan meets the key with this hash first.
+pub fn scan_position(hash: u64) -> u64 {
+    crate::segment::mark_of(hash).into()
+}
 /// Most bits of the directory: a mark's other bits are the tag. Beyond fifty million keys of one database in
 /// one partition, segments grow instead.
 const DEPTH_MAX: u32 = MARK_BITS - TAG_BITS;

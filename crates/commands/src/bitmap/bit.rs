@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Sets or clears the bit at offset of the string value. Creates the key if it doesn't exist.",
         event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(set_bit(ctx, args).map(i64::from), reply)),
+        properties: crate::Properties::SIZED_BY_ARGUMENT,
         ..ROW
     },
     Command {

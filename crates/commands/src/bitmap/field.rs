@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule { is_silent: all_writes_fail, ..EventRule::OWN.named("setbit") },
         permission: Permission::WritesUnlessGets,
         run: Run::Write(|ctx, args, reply| answer(run_all(ctx, args, reply), reply)),
+        properties: crate::Properties::SIZED_BY_ARGUMENT,
         ..ROW
     },
     Command {

@@ -218,6 +218,28 @@ pub fn cursor_after(partition: PartitionId, next: u64, partitions: u16) -> u64 {
     if following < partitions { u64::from(following) << INNER_BITS } else { 0 }
 }
 
+/// The place of a cursor in the order of a whole iteration. Keys are spread evenly over the places.
+pub fn place_of_cursor(cursor: u64) -> u64 {
+    let (partition, inner) = split_cursor(cursor);
+    u64::from(partition.0) * store::SCAN_POSITIONS + inner.min(store::SCAN_POSITIONS)
+}
+
+/// The cursor from which an iteration returns all keys of this and later places.
+pub fn cursor_of_place(place: u64) -> u64 {
+    ((place / store::SCAN_POSITIONS) << INNER_BITS) | (place % store::SCAN_POSITIONS)
+}
+
+/// The place of a key that has this hash.
+pub fn place_of_key(layout: &Layout, db: u8, key: &[u8], hash: u64) -> u64 {
+    let rank = if layout.home(db).is_some() { 0 } else { layout.spread_partition_of(key).0 };
+    u64::from(rank) * store::SCAN_POSITIONS + store::scan_position(hash)
+}
+
+/// The place behind all keys of a database.
+pub fn last_place(layout: &Layout, db: u8) -> u64 {
+    u64::from(layout.width(db)) * store::SCAN_POSITIONS
+}
+
 /// Examines about `count` entries of the context's only partition from `cursor` on, and adds the matching
 /// keys. Returns the partition's next cursor, 0 at its end. `looked_at` counts all entries examined.
 pub fn scan_partition(

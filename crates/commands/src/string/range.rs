@@ -75,6 +75,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             doesn't exist.",
         event: EventRule::ADDS,
         run: Run::Write(|ctx, args, reply| answer_integer(overwrite(ctx, args), reply)),
+        properties: crate::Properties::SIZED_BY_ARGUMENT,
         ..ROW
     },
 ];

@@ -111,6 +111,12 @@ impl Argv {
         self.count += other.count;
     }
 
+    /// Appends the arguments that another one's `bytes` hold.
+    pub(crate) fn append_encoded(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        self.count += ArgvIter { bytes }.count() as u32;
+    }
+
     /// The arguments, borrowed.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         ArgvIter { bytes: &self.bytes }

@@ -104,7 +104,8 @@ pub(crate) struct Header {
     /// It was in use before this round.
     pub(crate) is_continued: bool,
     pub(crate) read_time: Option<ReadTime>,
-    /// Of a commit: a client waits for the response. Of [`Kind::OpenRequests`]: long replies take up memory.
+    /// Of a commit: a client waits for the response. Of [`Kind::OpenRequests`]: long replies take up memory. Of a
+    /// step that `limits_results`: see [`SKIPPED`].
     pub(crate) is_awaited: bool,
     /// The participant has counted the hits and misses of these reads before. Release 0.1.0 ignores this.
     pub(crate) is_counted: bool,
@@ -114,6 +115,19 @@ pub(crate) struct Header {
 
 /// See [`Header::limits_results`].
 pub(crate) const LIMITED_RESULTS_BYTES_MAX: usize = 256 * 1024;
+/// The result of the commands beyond that limit, which have not run, if the step `is_awaited`. Release 0.2.0 refuses
+/// such a step all the same.
+pub(crate) const SKIPPED: &[u8] = b"?";
+
+/// A digest of a result that does not depend on the order of its elements.
+pub(crate) fn digest_in_any_order(result: &[u8]) -> u64 {
+    result.iter().fold(0, |sum, byte| sum.wrapping_add(stdx::hash::mix64(u64::from(*byte) + 1)))
+}
+
+/// What [`Action::Expect`] says of a result; with `None`, that it is no error.
+pub(crate) fn digest_of(result: Option<&[u8]>) -> u64 {
+    result.map_or(0, |result| stdx::hash::hash64(0, result) | 1)
+}
 
 /// What `TIME` has answered the scripts of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -274,9 +288,12 @@ pub(crate) enum Action {
     Complete,
     /// Brings the transaction's messages, for a prepare record of the last step. Feature level 9.
     Publish,
+    /// Refuses the step unless earlier results are as the coordinator has assumed. For each it has the index of the
+    /// operation, `u32`, and [`digest_of`] the result, `u64`. Feature level 9.
+    Expect,
 }
 
-const ACTIONS: [Action; 20] = [
+const ACTIONS: [Action; 21] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -297,6 +314,7 @@ const ACTIONS: [Action; 20] = [
     Action::RunInParts,
     Action::Complete,
     Action::Publish,
+    Action::Expect,
 ];
 
 /// An operation without its arguments.
@@ -444,6 +462,8 @@ pub(crate) enum Refused {
     Unavailable,
     /// Clients that earlier requests of the group will wake are to be served before this one runs.
     BehindBlocked(u16),
+    /// A result is not as assumed, and the attempt cannot run again. Feature level 9.
+    Mispredicted,
 }
 
 /// A participant's reply.
@@ -475,6 +495,11 @@ impl Response<'_> {
         let mut bytes = Vec::with_capacity(64 + more);
         bytes.extend_from_slice(&[b'D'; DONE_BYTES]);
         bytes
+    }
+
+    /// The results that have been added to [`Response::begin`] so far.
+    pub(crate) fn results_in(bytes: &[u8]) -> ArgvIter<'_> {
+        ArgvIter { bytes: &bytes[DONE_BYTES..] }
     }
 
     /// Appends the times of the operations, behind their results.
@@ -512,6 +537,7 @@ impl Response<'_> {
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
             Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
+            Refused::Mispredicted => b"i".to_vec(),
             Refused::NeedsParts => b"p".to_vec(),
             Refused::NoRoom => b"m".to_vec(),
             Refused::Full => b"f".to_vec(),
@@ -551,6 +577,7 @@ impl Response<'_> {
             b"a" => Some(Refused::TimedOut(Blocker::Advancing)),
             b"r" => Some(Refused::TimedOut(Blocker::Running)),
             b"e" => Some(Refused::TimedOut(Blocker::Ending)),
+            b"i" => Some(Refused::Mispredicted),
             b"n" => Some(Refused::NeedsLocks),
             b"p" => Some(Refused::NeedsParts),
             b"m" => Some(Refused::NoRoom),

@@ -92,6 +92,13 @@ impl Scratch {
         self.record.bytes()
     }
 
+    /// Drops what it has noted of its changes, and the values that they have replaced.
+    pub(crate) fn forget_effects(&mut self) {
+        self.record.clear();
+        self.touched.clear();
+        drop(self.store.take_garbage());
+    }
+
     /// Runs a command all of whose keys are here. A blocking one that finds nothing writes no reply.
     pub(crate) fn run(&mut self, run: Run, args: Args<'_>, db: u8, now: Wall, reply: &mut Reply<'_>) {
         let run = match run {

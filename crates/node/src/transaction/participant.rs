@@ -22,10 +22,11 @@ use crate::memory::store_limits::Verdict;
 use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, Blocker, LockedState};
 use crate::transaction::locks::Mode;
-use crate::transaction::message::LIMITED_RESULTS_BYTES_MAX;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
+use crate::transaction::message::{LIMITED_RESULTS_BYTES_MAX, SKIPPED, digest_in_any_order, digest_of};
 use crate::transaction::multi::token_from;
 use crate::transaction::parts::Part;
+use crate::transaction::speculation::Speculation;
 use crate::transaction::{Conflict, Operation};
 use crate::wire::{Route, Scope};
 use commands::generic::sort;
@@ -168,6 +169,26 @@ impl Step {
         Some(hash64(hash64(self.member.into(), &self.header.id.to_bytes()), source?))
     }
 
+    /// See [`Action::Expect`].
+    fn expect(&self, expectations: &[u8]) -> Result<(), Stop> {
+        let mut results = (0u32..).zip(Response::results_in(&self.out));
+        let is_met = |expectation: &[u8; 12]| {
+            let (index, digest) = expectation.split_at(4);
+            let result = results.find(|(at, _)| at.to_le_bytes() == index).map(|(_, result)| result);
+            let is_equal = |result| digest == digest_of(result).to_le_bytes();
+            result.is_some_and(|result| {
+                if is_equal(None) {
+                    !result.starts_with(b"-")
+                } else {
+                    is_equal(Some(result)) || digest == digest_in_any_order(result).to_le_bytes()
+                }
+            })
+        };
+        let are_met =
+            expectations.as_chunks().0.iter().all(is_met) || planted("commit-on-an-unchecked-assumption");
+        if are_met { Ok(()) } else { Err(Stop::Refused(Refused::Mispredicted)) }
+    }
+
     /// The locks on all keys of its partitions.
     fn all_keys(&self) -> Vec<Wanted<'static>> {
         self.routes.iter().map(|route| Wanted { lock: (route.partition, ALL_KEYS), key: None }).collect()
@@ -207,7 +228,13 @@ impl Executor<'_> {
             self.reply_to = client.copied().unwrap_or(reply_to);
             self.counts_lookups = !operation.is_uncounted;
             let started = self.now;
-            let ran = self.operation(step, operation, &arguments);
+            let may_skip = step.header.is_awaited && Speculation::logs(operation.action);
+            let ran = if may_skip && start > LIMITED_RESULTS_BYTES_MAX {
+                step.out.extend_from_slice(SKIPPED);
+                Ok(())
+            } else {
+                self.operation(step, operation, &arguments)
+            };
             self.now = self.shared.node.clock.mono();
             (self.reply_to, self.counts_lookups) = (reply_to, true);
             if let Err(stop) = ran {
@@ -215,7 +242,10 @@ impl Executor<'_> {
                 step.out.truncate(start);
                 return Err(stop);
             }
-            if step.header.limits_results && step.out.len() > LIMITED_RESULTS_BYTES_MAX {
+            if step.header.limits_results
+                && !step.header.is_awaited
+                && step.out.len() > LIMITED_RESULTS_BYTES_MAX
+            {
                 return Err(Stop::Refused(Refused::TooLarge));
             }
             let len =
@@ -269,6 +299,7 @@ impl Executor<'_> {
                 step.publication = first.to_vec();
                 return Ok(());
             }
+            Action::Expect => return step.expect(first),
             Action::Undo => return self.undo_branches(step),
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
             Action::Checkpoint => return self.checkpoint(step, operation, first),

@@ -138,26 +138,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Like [`Planner::begin`], if the command's first round only reads; otherwise it adds nothing.
-    pub(crate) fn begin_reads(&mut self) -> Option<Plan> {
-        let (command, args) = (self.command, self.args);
-        let reads_first = match command.run {
-            Run::Read(_) | Run::Write(_) => cross_shard::waiting_form(command).is_none(),
-            Run::Blocking(_) => cross_shard::transfer(command, args).is_some(),
-            _ => false,
-        };
-        if !reads_first
-            || self.has_one_primary(&partitions_of(self.routing, self.operation.db, command, args))
-        {
-            return None;
-        }
-        match self.begin() {
-            Next::Wait(plan) => Some(plan),
-            // An error of its arguments, which it finds again in its turn.
-            Next::Done(_) => None,
-        }
-    }
-
     #[inline]
     fn has_one_primary(&self, partitions: &[PartitionId]) -> bool {
         let mut primaries = partitions.iter().map(|partition| self.rounds.primary(self.routing, *partition));

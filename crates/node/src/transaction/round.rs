@@ -1,10 +1,11 @@
 //! A coordinator's view of one attempt: its participants, the next round's operations, and the results.
 //!
 //! Operations are collected until a result is needed. So a request whose parts do not depend on each other
-//! takes one round, which ends with the prepare.
+//! takes one round, which ends with the prepare. With [`Speculation`] they wait in its log until they are flushed.
 
 use super::message::{Action, End, Header, Kind, encode_partitions};
 use super::plan::EmptyParts;
+use super::speculation::{Need, Outgoing, Planned, Purpose, Speculation};
 use super::timers::{Spent, Timer, Timers};
 use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::shared::Routing;
@@ -13,6 +14,9 @@ use crate::wire::Route;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::{DatabaseSet, NodeId, PartitionId};
+
+/// Without speculation, operations whose results are not needed are sent once they exceed this many bytes.
+const BLIND_BYTES_MAX: usize = 64 * 1024;
 
 /// Where the result of an operation will be.
 pub(crate) type Slot = usize;
@@ -30,9 +34,16 @@ pub(crate) struct Participant {
 
 /// Where the result and the time of an operation go.
 struct Awaited {
-    slot: Option<Slot>,
+    target: Target,
     timer: Timer,
     member: u16,
+}
+
+#[derive(Clone, Copy)]
+enum Target {
+    Nowhere,
+    Slot(Slot),
+    Speculation(Purpose),
 }
 
 impl Participant {
@@ -73,13 +84,18 @@ pub(crate) struct Rounds {
     pub(crate) staged_bytes: u64,
     /// A command has found no room for a value. The attempt is refused as a whole, since `OOM` says that nothing was written.
     pub(crate) lacks_room: bool,
+    pub(crate) speculation: Option<Box<Speculation>>,
     id: TransactionId,
     queued_bytes: usize,
 }
 
 impl Rounds {
-    pub(crate) fn new(id: TransactionId, checks_sizes: bool) -> Rounds {
-        Rounds { id, checks_sizes, ..Rounds::default() }
+    pub(crate) fn new(
+        id: TransactionId,
+        checks_sizes: bool,
+        speculation: Option<Box<Speculation>>,
+    ) -> Rounds {
+        Rounds { id, checks_sizes, speculation, ..Rounds::default() }
     }
 
     /// A name for the workspace and the staged value of a command.
@@ -130,14 +146,113 @@ impl Rounds {
     }
 
     fn add(&mut self, participant: usize, operation: Operation, arguments: &[&[u8]], slot: Option<Slot>) {
+        self.databases.insert(operation.db);
+        let timer = self.timers.current;
+        if let Some(speculation) = self.speculation.as_mut().filter(|_| Speculation::logs(operation.action)) {
+            let node = self.participants[participant].node;
+            let planned = Planned { participant, node, operation, arguments, slot, timer };
+            if let Some((result, spent)) = speculation.add(&planned) {
+                slot.into_iter().for_each(|slot| self.results[slot] = result.to_vec());
+                self.timers.add(timer, spent);
+            }
+            return;
+        }
         let participant = &mut self.participants[participant];
         let before = participant.operations.len_bytes();
         operation.encode(arguments, &mut participant.operations);
-        participant.slots.push(Awaited { slot, timer: self.timers.current, member: operation.member });
-        self.databases.insert(operation.db);
+        let target = slot.map_or(Target::Nowhere, Target::Slot);
+        participant.slots.push(Awaited { target, timer, member: operation.member });
         self.uses_time |=
             !matches!(operation.action, Action::Lock | Action::Clock | Action::Complete | Action::Publish);
         self.queued_bytes += participant.operations.len_bytes() - before;
+    }
+
+    /// Stands for the operations from here on, until the next [`Rounds::begin_command`].
+    pub(crate) fn mark(&self) -> usize {
+        self.speculation.as_ref().map_or(0, |it| it.mark())
+    }
+
+    /// The mark of a command's first operation.
+    #[inline]
+    pub(crate) fn begin_command(&mut self) -> usize {
+        self.speculation.as_mut().map_or(0, |it| it.begin_command())
+    }
+
+    /// Tries to go on without a round, although the operations from `mark` on are needed. Returns what is assumed
+    /// of them: for [`Need::Result`], their slots are filled.
+    pub(crate) fn assume(&mut self, mark: usize, need: Need) -> Option<Need> {
+        self.speculation.as_mut()?.assume(mark, need, &mut self.results)
+    }
+
+    /// Whether planning relies on something that no round has confirmed yet.
+    pub(crate) fn has_assumptions(&self) -> bool {
+        self.speculation.as_ref().is_some_and(|it| it.has_assumptions())
+    }
+
+    pub(crate) fn has_open_guess(&self) -> bool {
+        self.speculation.as_ref().is_some_and(|it| it.has_open_guess())
+    }
+
+    /// Whether a round has to follow, although no result is needed.
+    pub(crate) fn is_due(&self) -> bool {
+        self.speculation.as_ref().map_or(self.queued_bytes > BLIND_BYTES_MAX, |it| it.is_due())
+    }
+
+    /// Moves the speculation's next operations into the round. Returns whether planning `has_ended` and that
+    /// round may be the last. `base` is for operations that belong to no command.
+    pub(crate) fn flush(&mut self, has_ended: bool, base: Operation) -> bool {
+        let Some(speculation) = &mut self.speculation else { return has_ended };
+        let is_last = has_ended && speculation.finish();
+        if speculation.take_undo() {
+            for participant in 0..self.participants.len() {
+                self.push_blind(participant, Operation { action: Action::Undo, ..base }, &[b""]);
+            }
+        }
+        let Rounds { speculation, participants, queued_bytes, takes_locks, uses_time, .. } = self;
+        *takes_locks &= *queued_bytes > 0;
+        let queue = |Outgoing { participant, encoded, purpose, timer, member }: Outgoing<'_>| {
+            participants[participant].operations.append_encoded(encoded);
+            participants[participant].slots.push(Awaited {
+                target: Target::Speculation(purpose),
+                timer,
+                member,
+            });
+            *queued_bytes += encoded.len();
+            (*takes_locks, *uses_time) = (true, true);
+        };
+        speculation.as_mut().expect("it was there a moment ago").send(is_last, queue);
+        is_last
+    }
+
+    /// For a round that ends the attempt: has the participants check what planning has assumed.
+    pub(crate) fn push_expectations(&mut self, base: Operation) {
+        for at in 0..self.participants.len() {
+            let Some(speculation) = self.speculation.as_ref().filter(|it| it.has_assumptions()) else {
+                return;
+            };
+            let mut expectations = Vec::new();
+            for (index, awaited) in (0u32..).zip(&self.participants[at].slots) {
+                if let Target::Speculation(purpose) = awaited.target
+                    && let Some(digest) = speculation.expectation(purpose)
+                {
+                    expectations.extend_from_slice(&index.to_le_bytes());
+                    expectations.extend_from_slice(&digest.to_le_bytes());
+                }
+            }
+            if !expectations.is_empty() {
+                self.push_blind(at, Operation { action: Action::Expect, ..base }, &[&expectations]);
+            }
+        }
+    }
+
+    /// Forgets what the planners have left here, for another run. The results stay if `keeps_results`.
+    pub(crate) fn run_again(&mut self, keeps_results: bool) {
+        if !keeps_results {
+            self.results.clear();
+        }
+        self.next_elements.clear();
+        self.empty_parts = EmptyParts::default();
+        self.timers.reset();
     }
 
     /// Bytes of the operations of the next round.
@@ -190,20 +305,26 @@ impl Rounds {
     ) -> bool {
         let mut results = ArgvIter { bytes: results };
         let Participant { node, slots, .. } = &mut self.participants[participant];
-        for awaited in slots.iter() {
-            let Some(result) = results.next() else { return false };
-            if let Some(slot) = awaited.slot {
-                self.results[slot] = result.to_vec();
-            }
+        let mut rest = ArgvIter { bytes: results.bytes };
+        if slots.len().checked_sub(1).is_some_and(|last| rest.nth(last).is_none()) {
+            return false;
         }
         // Release 0.1.0 sends no times.
-        let mut times =
-            results.next().unwrap_or_default().as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        let mut times = rest.next().unwrap_or_default().as_chunks().0.iter().copied().map(u64::from_le_bytes);
         for of_member in slots.chunk_by(|a, b| a.member == b.member) {
             let mut total = 0u64;
-            for (awaited, nanos) in of_member.iter().zip(&mut times) {
-                self.timers.add(awaited.timer, Spent { nanos, node: Some(*node) });
-                total = total.saturating_add(nanos);
+            for (awaited, result) in of_member.iter().zip(&mut results) {
+                let spent = Spent { nanos: times.next().unwrap_or(0), node: Some(*node) };
+                let slot = match (awaited.target, &mut self.speculation) {
+                    (Target::Slot(slot), _) => Some(slot),
+                    (Target::Speculation(purpose), Some(speculation)) => {
+                        speculation.receive(purpose, result, spent)
+                    }
+                    _ => None,
+                };
+                slot.into_iter().for_each(|slot| self.results[slot] = result.to_vec());
+                self.timers.add(awaited.timer, spent);
+                total = total.saturating_add(spent.nanos);
             }
             ran(of_member[0].member, total);
         }
@@ -224,7 +345,10 @@ impl Rounds {
     /// The results from this slot on have all been taken.
     pub(crate) fn free_from(&mut self, slot: Slot) {
         debug_assert!(
-            self.participants.iter().flat_map(|it| &it.slots).all(|awaited| awaited.slot < Some(slot)),
+            self.participants
+                .iter()
+                .flat_map(|it| &it.slots)
+                .all(|it| !matches!(it.target, Target::Slot(at) if at >= slot)),
             "no slot is freed while its result is awaited"
         );
         self.results.truncate(slot);

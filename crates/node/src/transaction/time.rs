@@ -67,18 +67,30 @@ impl LateLocks {
 #[derive(Clone, Copy)]
 pub(crate) struct ScriptClock {
     pub(crate) read: ReadTime,
+    /// How often the present run has asked, and how many of any run's first answers were frozen.
+    asked: u64,
+    frozen: u64,
 }
 
 impl ScriptClock {
     pub(crate) fn new(time_us: u64) -> ScriptClock {
-        ScriptClock { read: ReadTime { first_us: time_us, last_us: time_us } }
+        ScriptClock { read: ReadTime { first_us: time_us, last_us: time_us }, asked: 0, frozen: 0 }
+    }
+
+    /// The scripts start again, and get the frozen answers that they got before.
+    pub(crate) fn run_again(&mut self) {
+        self.asked = 0;
     }
 
     /// The answer for a request, when the attempt has run for `elapsed`. Scripts use it as a unique name, so
     /// each request of a group gets its own, and the same when it runs again.
     pub(crate) fn time_us(&mut self, member: u16, elapsed: Duration) -> u64 {
+        self.asked += 1;
+        if elapsed <= FROZEN_MAX {
+            self.frozen = self.frozen.max(self.asked);
+        }
         let passed_us =
-            if elapsed > FROZEN_MAX { u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX) } else { 0 };
+            if self.asked > self.frozen { u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX) } else { 0 };
         let time_us = self.read.first_us.saturating_add(passed_us).saturating_add(member.into());
         self.read.last_us = self.read.last_us.max(time_us);
         time_us
@@ -102,6 +114,8 @@ mod tests {
         let times =
             [(0, 0), (0, 4), (3, 4), (0, 4), (3, 6)].map(|(member, at)| clock.time_us(member, after(at)));
         assert_eq!(times, [1_000, 1_000, 1_003, 1_000, 6_001_003]);
+        clock.run_again();
+        assert_eq!([(); 5].map(|()| clock.time_us(0, after(7))), [1_000, 1_000, 1_000, 1_000, 7_001_000]);
     }
 
     #[test]

@@ -14,6 +14,15 @@ pub(crate) struct Spent {
     pub(crate) node: Option<NodeId>,
 }
 
+impl Spent {
+    pub(crate) fn add(&mut self, more: Spent) {
+        if more.nanos > self.nanos {
+            self.node = more.node;
+        }
+        self.nanos = self.nanos.saturating_add(more.nanos);
+    }
+}
+
 /// The timers of one attempt.
 #[derive(Default)]
 pub(crate) struct Timers {
@@ -33,16 +42,18 @@ impl Timers {
     /// Locks that are taken before the first command have no timer.
     pub(crate) fn add(&mut self, timer: Timer, more: Spent) {
         if let Some(spent) = self.all.get_mut(timer) {
-            if more.nanos > spent.nanos {
-                spent.node = more.node;
-            }
-            spent.nanos = spent.nanos.saturating_add(more.nanos);
+            spent.add(more);
         }
     }
 
     /// Adds time that the coordinator has spent on the current command.
     pub(crate) fn add_own(&mut self, nanos: u64) {
         self.add(self.current, Spent { nanos, node: None });
+    }
+
+    /// Resets them all.
+    pub(crate) fn reset(&mut self) {
+        self.all.fill(Spent::default());
     }
 
     /// Reads a timer, and resets it.

@@ -7,18 +7,16 @@ mod early_locks;
 mod execution;
 mod forwarded;
 mod group;
-mod guesses;
 mod keyless;
 mod member;
 mod observation;
 mod participant;
 mod patience;
 mod pipeline;
-mod predictions;
 pub(crate) mod publishing;
-mod read_ahead;
 mod recovery;
-pub(crate) mod run_ahead;
+mod run_ahead;
+mod scan_pages;
 pub(crate) mod scheduling;
 mod scripts;
 mod sending;
@@ -70,7 +68,6 @@ pub(crate) struct Transactions {
     interpreters: Interpreters,
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
-    script_history: run_ahead::ScriptHistory,
     pub(crate) contended: contended::ContendedKeys,
     pub(crate) publisher: publishing::Publisher,
     /// Outcome records that no participant needs any more.
@@ -145,7 +142,6 @@ impl Transactions {
             by_connection: HashMap::default(),
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
-            script_history: run_ahead::ScriptHistory::default(),
             contended: contended::ContendedKeys::default(),
             publisher: publishing::Publisher::new(coordinator),
             forgettable: Vec::new(),

@@ -214,6 +214,8 @@ fn rule_13_a_lock_wait_blocks_only_its_own_pipeline() {
 fn clients_get_busy_once_a_script_has_run_past_the_threshold() {
     let forward_timeout = Duration::from_millis(400);
     let mut cluster = Cluster::settled(Setup { forward_timeout, ..Setup::default() });
+    // Each round carries thousands of calls, so few rounds keep the test short.
+    cluster.net.fixed_delay = Some(Duration::from_millis(8));
     let [a, b, c] = keys(&cluster);
     let script = cluster.connect(2);
     let endless = "redis.call('set',KEYS[1],1);while(true)do\tredis.call('get',KEYS[2]);end";
@@ -242,8 +244,9 @@ fn clients_wait_for_a_long_multi_of_short_scripts() {
         let mut cluster = Cluster::settled(Setup::default());
         (cluster.net.fixed_delay, cluster.round_max) = (Some(DELAY), DELAY / 10);
         let ([a, b, c], writer) = (keys(&cluster), cluster.connect(2));
-        // Each finds its second key by a reply.
-        let script = format!("EVAL redis.call('get',KEYS[1]..redis.call('incr',KEYS[1])) 1 {a}");
+        // No script runs ahead of a RANDOMKEY.
+        let script =
+            format!("EVAL redis.call('incr',KEYS[1])redis.call('randomkey')redis.call('randomkey') 1 {a}");
         let commands = multi(vec![script; 200]);
         send_all(&mut cluster, writer, &commands);
         cluster.run(10 * DELAY);

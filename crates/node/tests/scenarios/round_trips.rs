@@ -4,6 +4,7 @@
 //! Execution takes no time here, so a request's time over the fixed round trip is its count.
 
 mod blocked;
+mod branching;
 mod contention;
 mod databases;
 mod every_command;
@@ -263,10 +264,10 @@ fn round_trips_per_job_through_all_nodes(workers: usize) -> f64 {
 fn scripts_that_add_jobs_through_all_nodes() {
     let test = || {
         let per_job = [1, 2].map(round_trips_per_job_through_all_nodes);
-        assert!(per_job[0] < 0.5 && per_job[1] < 1.2, "{per_job:?} round trips for a job");
+        assert!(per_job[0] < 0.33 && per_job[1] < 0.8, "{per_job:?} round trips for a job");
     };
-    assert!(fails_with("coordinate-hot-keys-everywhere", test));
     test();
+    assert!(fails_with("coordinate-hot-keys-everywhere", test));
 }
 
 #[test]

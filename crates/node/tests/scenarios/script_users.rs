@@ -169,7 +169,7 @@ impl tracing::Subscriber for ScriptLog {
 }
 
 #[test]
-fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
+fn the_log_has_each_line_once_and_no_guess() {
     const SCRIPT: &str = "local value = redis.call('get', KEYS[2]) redis.call('incr', KEYS[1]) \
         redis.log(redis.LOG_WARNING, ARGV[1] .. ' saw ' .. tostring(value)) return value";
     const USERS: [&str; 3] = ["alice", "bob", "default"];
@@ -198,6 +198,6 @@ fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
     }
     let lines = log.0.lock();
     let seen: BTreeSet<_> = lines.iter().filter_map(|line| line.split_once(" saw ")).collect();
-    assert!(seen.iter().any(|(user, value)| user != value), "no script ran on a guess: {seen:?}");
-    assert!(seen.iter().all(|(user, value)| user == value || !USERS.contains(value)), "{seen:?}");
+    assert_eq!(seen, BTreeSet::from(USERS.map(|user| (user, user))));
+    assert_eq!(lines.iter().filter(|line| line.contains(" saw ")).count(), clients.len().pow(2));
 }

@@ -143,8 +143,8 @@ fn time_stands_still_in_a_script() {
     let mut cluster = Cluster::settled(Setup::default());
     cluster.net.fixed_delay = Some(std::time::Duration::from_millis(5));
     let (client, from, to) = (cluster.connect(0), cluster.key_on(1, "from"), cluster.key_on(2, "to"));
-    // Each call is a round trip of 10 ms.
-    let script = "redis.call('set', ARGV[1], 'v', 'px', 100) for i = 1, 30 do redis.call('exists', ARGV[1]) end \
+    // Each RANDOMKEY is a round trip of 10 ms.
+    let script = "redis.call('set', ARGV[1], 'v', 'px', 100) for i = 1, 30 do redis.call('randomkey') end \
                   redis.call('rename', ARGV[1], ARGV[2]) return {redis.call('get', ARGV[2]), redis.call('pttl', ARGV[2]) > 90}";
     assert_eq!(eval(&mut cluster, client, script, &["|", &from, &to]), "[\"v\" (1)]");
     cluster.check(client, &format!("EXISTS {from} {to}"), "(0)");

@@ -100,7 +100,7 @@ fn rule_21_time_does_not_go_back_with_a_new_primary_unless_a_clock_was_wrong() {
 fn rule_21_time_stands_still_in_a_script_that_waits_for_a_node() {
     let mut cluster = Cluster::settled(Setup::default());
     let (near, far, client) = (cluster.key_on(0, "near"), cluster.key_on(2, "far"), cluster.connect(0));
-    let script = "local first = now() redis.call('SET', KEYS[1], 1, 'PX', 9000) redis.call('GET', ARGV[1]) \
+    let script = "local first = now() redis.call('SET', KEYS[1], 1, 'PX', 9000) local far = redis.call('GET', ARGV[1]) \
                   redis.call('SET', ARGV[2], 1, 'PX', 9000) \
                   return {now() - first, redis.call('PEXPIRETIME', ARGV[2]) - redis.call('PEXPIRETIME', KEYS[1])}";
     let other = (0..)
@@ -141,7 +141,7 @@ fn rule_21_a_multi_shares_one_time_with_its_scripts() {
 #[test]
 fn rule_21_a_ttl_counts_from_after_the_wait_for_a_lock() {
     let set = "redis.call('SET', ARGV[1], 1, 'NX', 'PX', 200)";
-    let take = "redis.call('INCR', ARGV[2])";
+    let take = "local taken = redis.call('INCR', ARGV[2])";
     for script in [Some(format!("{set} {take}")), Some(format!("{take} {set}")), None] {
         // Without replicas, a stalled link holds up nothing but the holder of the lock.
         let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });

@@ -6,10 +6,9 @@ use crate::base::Argv;
 use crate::execute::{Prepared, Rules, Runner};
 use crate::observation::wire::calls::LastError;
 use crate::shared::running_scripts::RunningScripts;
-use crate::transaction::plan::Next;
+use commands::Args;
 use commands::acl::{User, check_command};
 use commands::dialect::Dialect;
-use commands::{Args, Command};
 use protocol::{Reply, Version};
 use scripting::{Host, Level, Libraries, Tick};
 use smallvec::SmallVec;
@@ -26,10 +25,11 @@ const GIVEN_UP: &str = "ERR the script was given up";
 const IDLE_CALLS: u32 = 100;
 
 /// A command that a script has called.
-#[derive(PartialEq, Eq)]
 pub(crate) struct Called {
     pub(crate) argv: Argv,
     pub(crate) version: Version,
+    /// See [`Host::call_for_effect`].
+    pub(crate) is_for_effect: bool,
 }
 
 /// What a script is suspended for.
@@ -37,6 +37,8 @@ pub(crate) enum Question {
     Call(Called),
     /// Whether it may go on.
     Tick,
+    /// A line for the log, which is answered like a tick.
+    Log(Level, Vec<u8>),
 }
 
 pub(crate) use scripting::Tick as Verdict;
@@ -61,7 +63,28 @@ pub(crate) struct Interpreters {
 /// A worker's reference to the dialect, which its scripts share: the node's count is not touched for each.
 struct OwnDialect(Arc<Dialect>);
 
+/// An interpreter that no other script may use meanwhile.
+pub(crate) struct Reserved(Stack, Box<Runner>);
+
+impl Reserved {
+    /// Makes it forget the local variables of its libraries.
+    pub(crate) fn unload_libraries(&mut self) {
+        self.1.unload_libraries();
+    }
+}
+
 impl Interpreters {
+    /// Takes the one that a script has just left.
+    pub(crate) fn reserve_last(&mut self) -> Option<Reserved> {
+        let (stack, runner) = self.idle.pop()?;
+        self.idle_min = self.idle_min.min(self.idle.len());
+        Some(Reserved(stack, runner))
+    }
+
+    pub(crate) fn put_back(&mut self, reserved: Reserved) {
+        self.idle.push((reserved.0, reserved.1));
+    }
+
     /// Whether another script may begin.
     pub(crate) fn has_room(&self) -> bool {
         self.in_use < SUSPENDED_MAX
@@ -107,17 +130,11 @@ pub(crate) struct Suspended {
     /// `None` once it has ended.
     fiber: Option<Fiber<Question, Answer, Ended>>,
     answer: Option<Answer>,
-    /// The call that waits for a round: its command, arguments, first result slot and progress.
-    pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
-    /// A call that begins after the next round: it needs the participants' clocks, or no guess may be open.
-    pub(crate) postponed: Option<Called>,
     pub(crate) rules: Rules,
     pub(crate) last_error: LastError,
     /// The database that it has selected.
     pub(crate) db: u8,
     pub(crate) began_at: Mono,
-    /// Its ticks since it last got a guess for a reply.
-    pub(crate) ticks_since_guess: u32,
     /// How long it has run, with its calls.
     pub(crate) nanos: u64,
     pub(crate) verdict: Verdict,
@@ -159,18 +176,14 @@ impl Suspended {
             (runner, reply)
         });
         let answer = None;
-        let call = None;
         let shown = None;
         Ok(Suspended {
             fiber: Some(fiber),
             answer,
-            call,
-            postponed: None,
             rules,
             last_error: LastError::default(),
             db,
             began_at,
-            ticks_since_guess: 0,
             nanos: 0,
             verdict: Tick::Continue,
             name,
@@ -204,6 +217,15 @@ impl Suspended {
         scripts.show(&mut self.shown, &self.name.0, self.name.1, argv, self.began_at)
     }
 
+    /// Whether SCRIPT KILL has chosen it.
+    pub(crate) fn is_killed(&mut self, scripts: &RunningScripts) -> bool {
+        self.shown.is_some() && self.show(scripts, &[])
+    }
+
+    pub(crate) fn is_function(&self) -> bool {
+        self.name.1
+    }
+
     /// Makes it return, and releases its stack and interpreter.
     pub(crate) fn end(mut self, scripts: &RunningScripts, interpreters: &mut Interpreters) {
         self.answer = None;
@@ -230,20 +252,29 @@ impl Asking<'_> {
         self.is_given_up = answer.is_none();
         answer
     }
-}
 
-impl Host for Asking<'_> {
-    fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
+    fn ask_for_reply(&mut self, argv: &[&[u8]], is_for_effect: bool, reply: &mut Reply<'_>) {
         let Some(argv) = self.dialect.0.translate(argv) else {
             return reply.error(scripting::Refusal::UnknownCommand.text());
         };
-        match self.ask(Question::Call(Called { argv: Argv::copy_of(&argv), version: reply.version() })) {
+        let called = Called { argv: Argv::copy_of(&argv), version: reply.version(), is_for_effect };
+        match self.ask(Question::Call(called)) {
             Some(Answer::Reply(answer, db)) => {
                 self.db = db;
                 reply.raw(&answer);
             }
             _ => reply.error(GIVEN_UP),
         }
+    }
+}
+
+impl Host for Asking<'_> {
+    fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
+        self.ask_for_reply(argv, false, reply);
+    }
+
+    fn call_for_effect(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
+        self.ask_for_reply(argv, true, reply);
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
@@ -254,7 +285,7 @@ impl Host for Asking<'_> {
     }
 
     fn log(&mut self, level: Level, text: &[u8]) {
-        crate::shared::script_cache::log(level, text);
+        self.ask(Question::Log(level, text.to_vec()));
     }
 
     fn clock(&mut self) -> Duration {

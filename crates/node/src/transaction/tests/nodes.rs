@@ -62,7 +62,7 @@ impl Nodes {
         let mut transaction = Transaction {
             nodes: self,
             id,
-            rounds: Rounds::new(id, false),
+            rounds: Rounds::new(id, false, None),
             coordinator: Coordinator::default(),
             steps: Vec::new(),
             gates: 0,

@@ -16,10 +16,11 @@ use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::observation::worker::Note;
 use crate::transaction::worker::early_locks::EarlyLocks;
 use crate::transaction::worker::execution::Pause;
-use crate::transaction::worker::group::{Attempt, Effort, Group, Phase};
+use crate::transaction::worker::group::{Attempt, Effort, Group, Phase, Speculating};
 use crate::transaction::worker::member::Member;
 use crate::transaction::worker::patience;
-use crate::transaction::worker::publishing::ensure_branch;
+use crate::transaction::worker::publishing::{base_of, ensure_branch};
+use crate::transaction::worker::run_ahead::speculation_for;
 use crate::transaction::worker::scripts::note_script_outcome;
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::wire::Scope;
@@ -208,11 +209,12 @@ impl TransactionRunner<'_> {
             if group.is_pipeline() { Effort::default() } else { before_member },
         );
         let is_complete = match planned {
-            // Without guesses, scripts are quicker one by one at their primaries.
+            Err(Pause::Refused(refused)) => return Turn::Retry(refused),
+            // Without speculation, scripts are quicker one by one at their primaries.
             Err(_)
                 if group.is_pipeline()
                     && !script_time.is_zero()
-                    && (is_slow || !group.attempt.guesses.guesses_repetitions()) =>
+                    && (is_slow || rounds.speculation.is_none()) =>
             {
                 return Turn::Retry(Refused::Unavailable);
             }
@@ -247,6 +249,10 @@ impl TransactionRunner<'_> {
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
         let me = self.env.routing.me;
         let client = group.client();
+        if end != End::Continue && group.attempt.rounds.has_assumptions() {
+            let base = base_of(self.env, group);
+            group.attempt.rounds.push_expectations(base);
+        }
         let rounds = &group.attempt.rounds;
         let addressed = group.attempt.coordinator.addressed.clone();
         let asker = client.unwrap_or_else(|| self.env.discarded_reply());
@@ -256,14 +262,17 @@ impl TransactionRunner<'_> {
         }
         let orders_time = self.env.routing.orders_time();
         // Its requests have a slower way, on which they may not need what this round asks for.
-        let is_optional = group.is_pipeline() || group.attempt.guesses.has_open();
+        let is_optional = group.is_pipeline();
+        // So has a run on guesses, but it can also send again what a participant skips.
+        let may_skip = end == End::Continue && !is_optional && rounds.has_open_guess();
         let header = Header {
             age_us: group.age_us,
             elapsed: self.env.now.since(group.attempt.began_at),
             uses_time: orders_time && rounds.uses_time,
             is_continued: orders_time && rounds.has_used_time,
             read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
-            limits_results: is_optional,
+            limits_results: is_optional || may_skip,
+            is_awaited: may_skip,
             patience: if client.is_some() && !is_optional {
                 patience::of_one_client(self.env)
             } else {
@@ -321,11 +330,10 @@ impl TransactionRunner<'_> {
 
     /// Rolls an attempt back, and sends this reply to all its requests.
     fn fail(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
-        let is_busy = group.is_busy(self.env);
         let rounds = self.abort(group, Kind::Abort);
         let first_reply = self.queues.deliveries.len();
         self.answer_all(group, reply);
-        if is_busy && !rounds.participants.is_empty() {
+        if group.attempt.has_reported_busy && !rounds.participants.is_empty() {
             // Until a participant knows, it would answer the client's next command with BUSY.
             let replies = self.queues.deliveries.drain(first_reply..).collect();
             let then = Commit { id: group.attempt.id, partitions: Vec::new(), replies };
@@ -349,7 +357,7 @@ impl TransactionRunner<'_> {
         if is_prepared && !group.attempt.coordinator.awaits_commit {
             self.send_commit(group, Vec::new());
         }
-        group.attempt.guesses.teach(&mut self.transactions.script_history.predictions, self.env.now);
+        self.release_held(group);
         let first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             self.count_where_it_ran(member);
@@ -422,13 +430,15 @@ impl TransactionRunner<'_> {
         {
             member.deadline = self.env.now;
         }
-        self.abort(group, Kind::Abort);
+        let rounds = self.abort(group, Kind::Abort);
         group.members.iter_mut().for_each(|member| member.calls = None);
         self.env.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
-        let has_guessed = group.attempt.guesses.has_guessed();
-        group.may_guess &=
-            !has_guessed || matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(_));
+        let is_suspect = may_follow_from_assumption(refused, &rounds);
+        if is_suspect || refused == Refused::Mispredicted {
+            let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
+            group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
+        }
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {
                 for member in group.members.drain(..) {
@@ -441,7 +451,7 @@ impl TransactionRunner<'_> {
                 group.note_conflict(conflict);
                 self.transactions.contended.note_conflict(self.env, group);
             }
-            Refused::NeedsLocks => {}
+            Refused::NeedsLocks | Refused::Mispredicted => {}
             _ if group.is_pipeline() && !planted("refuse-a-whole-pipeline") => {
                 self.return_requests(group);
                 return Turn::Ended;
@@ -459,13 +469,7 @@ impl TransactionRunner<'_> {
                 }
                 return Turn::Ended;
             }
-            Refused::Full
-            | Refused::NoReplicas
-            | Refused::CannotPersist
-            | Refused::NoRoom
-            | Refused::TooLarge
-            | Refused::TimedOut(_)
-                if has_guessed => {}
+            _ if is_suspect => {}
             Refused::TimedOut(Blocker::Advancing) => {
                 group.members.iter_mut().for_each(|member| member.deadline = self.env.deadline());
             }
@@ -505,11 +509,11 @@ impl TransactionRunner<'_> {
 
     /// Ends an attempt that has not committed, or may not have. Returns its rounds.
     fn abort(&mut self, group: &mut Group, kind: Kind) -> Rounds {
+        let mut script = None;
         for member in &mut group.members {
-            if let Some(script) = std::mem::take(&mut member.progress).script {
-                self.transactions.abandon_script(self.env, *script);
-            }
+            script = std::mem::take(&mut member.progress).script.or(script);
         }
+        self.transactions.discard_run(self.env, script, &mut group.attempt.held);
         self.end_publication(&mut group.attempt, kind);
         let rounds = std::mem::take(&mut group.attempt.rounds);
         if rounds.sent > 0 && !group.attempt.coordinator.is_unlocked {
@@ -533,14 +537,13 @@ impl Transactions {
             && !env.wanted_events().tells_misses();
         group.attempt = Attempt {
             id: self.last_id,
-            rounds: Rounds::new(self.last_id, group.needs_parts),
+            rounds: Rounds::new(self.last_id, group.needs_parts, speculation_for(env, group)),
             began_at: env.now,
             coordinator: Coordinator::new(is_unlocked, group.members[0].orders_events && group.writes),
             stores_version: env.routing.map.stores().version(),
             began_us: env.node.clock.wall_us(),
             heartbeat_at: next_heartbeat(env),
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
-            guesses: self.script_history.guesses_for(env, group),
             ..Attempt::default()
         };
         if env.node.serving.is_cut_off() {
@@ -559,6 +562,19 @@ impl Transactions {
         }
         Turn::Plan
     }
+}
+
+/// Whether the attempt may have been refused for an operation that only a wrong assumption has led to. Conflicts and
+/// waits do not count: on a busy cluster they would select the slower way.
+fn may_follow_from_assumption(refused: Refused, rounds: &Rounds) -> bool {
+    use Refused::{CannotPersist, Full, NoReplicas, NoRoom, TimedOut, TooLarge};
+    let is_lasting = match refused {
+        Full | NoReplicas | CannotPersist | NoRoom | TooLarge => true,
+        // `Ending` also stands for a partition that has stopped, whose next primary a further attempt would stop too.
+        TimedOut(blocker) => !matches!(blocker, Blocker::Advancing | Blocker::Ending),
+        _ => rounds.is_unavailable,
+    };
+    is_lasting && rounds.speculation.as_ref().is_some_and(|it| it.has_ever_assumed())
 }
 
 /// Whether a database of this attempt is closed, or it or a prefix has been: its locks may be in the wrong partitions.

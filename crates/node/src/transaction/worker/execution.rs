@@ -2,7 +2,7 @@
 
 use crate::base::{OUT_OF_MEMORY, ReplyTo};
 use crate::transaction::locks::Mode;
-use crate::transaction::message::Action;
+use crate::transaction::message::{Action, Refused};
 use crate::transaction::plan::Next;
 use crate::transaction::plan::Plan;
 use crate::transaction::worker::TransactionRunner;
@@ -11,7 +11,7 @@ use crate::transaction::worker::group::{Attempt, Effort, Group};
 use crate::transaction::worker::keyless::{lock_named_keys, plan_without_keys};
 use crate::transaction::worker::member::{Member, Statement};
 use crate::transaction::worker::patience;
-use crate::transaction::worker::read_ahead::read_ahead;
+use crate::transaction::worker::run_ahead::run_ahead;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
 use crate::wire::Scope;
 use crate::worker::env::Env;
@@ -30,6 +30,8 @@ pub(crate) enum Pause {
     Keyless,
     /// A script was killed, or cannot run: the request is rolled back and gets this reply.
     Failed(Vec<u8>),
+    /// The attempt cannot go on.
+    Refused(Refused),
 }
 
 /// What the operations of one request have in common.
@@ -53,10 +55,25 @@ pub(super) struct Context {
 impl TransactionRunner<'_> {
     /// Plans as far as possible; `Ok` if nothing but the last round is left.
     pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
-        loop {
-            if group.attempt.guesses.has_open() {
-                self.check_guesses(group)?;
+        if group.attempt.rounds.speculation.is_none() {
+            return self.plan_run(group, until);
+        }
+        let planned = self.review(group).and_then(|()| self.plan_run(group, until));
+        let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
+        let rounds = &mut group.attempt.rounds;
+        match planned {
+            _ if rounds.speculation.as_ref().is_some_and(|it| it.needs_parts()) => {
+                Err(Pause::Refused(Refused::NeedsParts))
             }
+            Ok(()) | Err(Pause::Round) => {
+                rounds.flush(planned.is_ok(), base).then_some(()).ok_or(Pause::Round)
+            }
+            Err(pause) => Err(pause),
+        }
+    }
+
+    fn plan_run(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
+        loop {
             // The lock of a conflict comes first, while the attempt holds nothing.
             if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
                 let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
@@ -65,18 +82,7 @@ impl TransactionRunner<'_> {
                 }
             }
             let planned = self.plan_members(group, until);
-            if matches!(planned, Err(Pause::Round)) {
-                read_ahead(self.env, group, until);
-            }
             self.env.now = self.env.node.clock.mono();
-            if group.attempt.guesses.has_diverged() {
-                let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
-                self.undo_calls(group, base);
-                continue;
-            }
-            if matches!(planned, Err(Pause::Round)) && group.attempt.guesses.has_queued() {
-                continue;
-            }
             // A script may have stopped to ask for locks.
             if matches!(group.attempt.early_locks, None | Some(EarlyLocks::Restart)) {
                 return planned;
@@ -117,7 +123,7 @@ impl TransactionRunner<'_> {
         if group.attempt.at < group.members.len() {
             group.cut(group.attempt.at);
         }
-        if group.attempt.guesses.finish() { Ok(()) } else { Err(Pause::Round) }
+        Ok(())
     }
 
     fn plan_member(
@@ -152,10 +158,6 @@ impl TransactionRunner<'_> {
             if statement.is_script() {
                 let calls = &mut **member.calls.get_or_insert_default();
                 calls.is_monitored = self.peers.is_monitored(self.env, context.reply_to);
-                if calls.is_monitored {
-                    // MONITOR may show calls before their script has ended.
-                    attempt.guesses.stop();
-                }
                 std::mem::swap(calls, &mut self.queues.calls);
                 let answer = self.run_suspended(statement, &mut progress.script, attempt, context);
                 std::mem::swap(calls, &mut self.queues.calls);
@@ -164,15 +166,14 @@ impl TransactionRunner<'_> {
                 continue;
             }
             let argv = statement.arguments();
-            let mut planner =
-                planner(self.env, &mut attempt.rounds, statement.command, Args::new(&argv), context);
-            match progress
-                .plan
-                .take()
-                .or_else(|| progress.read_ahead.remove(&progress.answers.len()))
-                .map(|plan| resume_timed(self.env, &mut planner, plan))
-                .unwrap_or_else(|| planner.begin())
-            {
+            let mark = attempt.rounds.begin_command();
+            let planner =
+                &mut planner(self.env, &mut attempt.rounds, statement.command, Args::new(&argv), context);
+            let next = match progress.plan.take() {
+                Some(plan) => resume_timed(self.env, planner, plan),
+                None => planner.begin(),
+            };
+            match run_ahead(self.env, planner, mark, next).1 {
                 Next::Done(answer) => progress.answers.push(answer),
                 Next::Wait(plan) => {
                     progress.plan = Some(plan);
@@ -186,9 +187,7 @@ impl TransactionRunner<'_> {
 
 /// Whether the requests so far have taken so long that the others are left to a later transaction.
 fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
-    patience::is_long(env, attempt, Effort::default())
-        && !attempt.guesses.has_open()
-        && !attempt.guesses.is_replaying()
+    patience::is_long(env, attempt, Effort::default()) && !attempt.rounds.has_open_guess()
 }
 
 /// Checks memory, and queues the comparison of the watched keys.

@@ -8,11 +8,12 @@
 
 use crate::base::{Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::coordinator::Coordinator;
+use crate::transaction::locks::Mode;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
-use crate::transaction::worker::guesses::Guesses;
 use crate::transaction::worker::member::Member;
+use crate::transaction::worker::run_ahead::Held;
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
 use crate::wire::publications::PublicationId;
@@ -48,6 +49,15 @@ pub(crate) enum Phase {
     Paused,
 }
 
+/// How far its attempts speculate. Each refusal that a wrong assumption may have caused takes it down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Speculating {
+    Freely,
+    /// Only where a wrong assumption costs a run, and not the attempt.
+    Safely,
+    No,
+}
+
 /// One attempt.
 #[derive(Default)]
 pub(crate) struct Attempt {
@@ -61,6 +71,7 @@ pub(crate) struct Attempt {
     /// When its next heartbeat is due, and what it had taken at the last one.
     pub(crate) heartbeat_at: Mono,
     pub(crate) reported: Effort,
+    pub(crate) has_reported_busy: bool,
     pub(crate) coordinator: Coordinator,
     pub(crate) rounds: Rounds,
     /// The request that is being planned, and what those before it have taken.
@@ -75,7 +86,9 @@ pub(crate) struct Attempt {
     pub(crate) script_clock: Option<ScriptClock>,
     /// How long its scripts have run.
     pub(crate) script_time: Duration,
-    pub(crate) guesses: Guesses,
+    pub(crate) held: Held,
+    /// The strongest lock that its scripts have asked for on all keys.
+    pub(crate) all_keys_mode: Option<Mode>,
     /// Its messages, and those as the last round has brought them to a prepare record.
     pub(crate) published: Published,
     pub(crate) publication: Option<(PublicationId, Vec<u8>)>,
@@ -119,8 +132,7 @@ pub(crate) struct Group {
     pub(crate) late: LateLocks,
     /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
-    /// False once an attempt that guessed has been refused: a wrong guess may have been the cause.
-    pub(crate) may_guess: bool,
+    pub(crate) speculating: Speculating,
     /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
@@ -159,7 +171,7 @@ impl Group {
             contended: None,
             late: LateLocks::default(),
             locks_exclusively: false,
-            may_guess: true,
+            speculating: Speculating::Freely,
             extensions: 0,
             keys: SmallVec::new(),
             successors: SmallVec::new(),
@@ -222,7 +234,7 @@ impl Group {
         let script = self.members.get(self.attempt.at).and_then(|member| member.progress.script.as_ref());
         script
             .zip(env.limits.busy_after)
-            .is_some_and(|(script, limit)| env.now.since(script.began_at) >= limit)
+            .is_some_and(|(script, limit)| env.now.since(script.suspended.began_at) >= limit)
     }
 
     /// Whether a conflict has aborted it.
@@ -232,7 +244,7 @@ impl Group {
 
     /// Whether, after another conflict, it does better in a group again. A request that is held up has only one.
     pub(crate) fn should_regroup(&self) -> bool {
-        let has_learnt_nothing = self.late.locks.is_empty() && self.may_guess;
+        let has_learnt_nothing = self.late.locks.is_empty() && self.speculating == Speculating::Freely;
         self.is_split_off
             && self.has_conflicted()
             && self.writes

@@ -3,13 +3,13 @@
 use crate::admit::standby::{must_not_read, must_not_run};
 use crate::base::completion::REPLY_BYTES_MAX;
 use crate::base::{Argv, Owner, ReplyTo};
-use crate::execute::Suspended;
 use crate::observation::wire::calls::Calls;
 use crate::transaction::locks::Mode;
 use crate::transaction::multi::is_publish;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
+use crate::transaction::worker::scripts::Script;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::users::script_caller::CallerDescription;
 use crate::wire::Request;
@@ -22,7 +22,6 @@ use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use stdx::Mono;
 use stdx::NodeId;
@@ -98,9 +97,7 @@ pub(crate) struct Progress {
     pub(crate) answers: SmallVec<[Answer; 1]>,
     /// The next statement, if it has begun.
     pub(crate) plan: Option<Plan>,
-    /// Later ones that have, by their indices ([`super::read_ahead`]).
-    pub(crate) read_ahead: BTreeMap<usize, Plan>,
-    pub(crate) script: Option<Box<Suspended>>,
+    pub(crate) script: Option<Box<Script>>,
     /// The whole reply, where no statement runs.
     pub(crate) refusal: Option<Vec<u8>>,
 }
@@ -154,6 +151,15 @@ impl Member {
             progress: Progress::default(),
             calls: None,
         })
+    }
+
+    /// Goes back to its start within the attempt. Its watched keys have been compared, and stay locked.
+    pub(crate) fn run_again(&mut self) {
+        let progress = &mut self.progress;
+        (progress.answers, progress.plan, self.calls) = Default::default();
+        if self.watches.is_empty() {
+            (progress.has_begun, progress.refusal) = (false, None);
+        }
     }
 
     /// Whether it may write.

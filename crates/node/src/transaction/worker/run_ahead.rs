@@ -1,225 +1,248 @@
-//! Scripts run ahead of their replies, so that calls share a round: those of a loop, of a group's scripts, or of
-//! a script that has run before ([`super::predictions`]).
-//!
-//! ```text
-//!  run, and guess replies --> round --> all were right: go on, or commit
-//!     ^                         | one was wrong
-//!     |                         v
-//!     |       run again on the true replies --> the same calls: go on, or commit
-//!     |                         | other calls
-//!     +-- participants undo all, and keep their locks
-//! ```
-//! So what commits is always a run that has seen only true replies, and has made exactly the calls that were
-//! executed. `TIME`, `math.random` and draws such as `SPOP` are the same in all runs of an attempt.
-//!
-//! A run on a wrong guess can still write to the server's log. So a restricted user's guesses come only from the
-//! replies to that same user.
+//! A coordinator's part in [speculation](crate::transaction::speculation): which attempts speculate, how they run
+//! again, and what their scripts may show only once it is confirmed.
 
-use super::execution::Pause;
-use super::guesses::Call;
-use crate::shared::routing::Destination;
-use crate::transaction::message::{Action, Operation};
-use crate::transaction::worker::TransactionRunner;
-use crate::transaction::worker::group::{Attempt, Group};
-use crate::transaction::worker::guesses::{Guesses, Logged, SCRIPTS_MIN};
-use crate::transaction::worker::member::Member;
-use crate::transaction::worker::observation::count_call;
-use crate::transaction::worker::predictions::PredictionCache;
+use super::execution::{Pause, resume_timed};
+use super::group::{Attempt, Group, Speculating};
+use super::member::{Member, Statement};
+use super::observation::count_call;
+use super::scripts::{KILLED, Script};
+use super::{TransactionRunner, Transactions};
+use crate::base::{Argv, ReplyTo};
+use crate::execute::script::Reserved;
+use crate::transaction::Planner;
+use crate::transaction::message::Refused;
+use crate::transaction::plan::Next;
+use crate::transaction::speculation::{Budget, Need, Review, Setup, Speculation};
 use crate::wire::Scope;
 use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use cluster::FeatureLevel;
-use commands::{Args, Command, Flags, Properties, Run, Shortcut};
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
-use std::time::Duration;
-use stdx::Mono;
-use stdx::planted;
+use commands::{Args, Command, Run};
+use scripting::Level;
+use std::ops::Range;
 
-/// An older attempt guesses no more: running it again would take long, and `TIME` is about to move on.
-const AGE_MAX: Duration = Duration::from_secs(2);
-/// For how long a script guesses no repetitions after that was futile, and how many such scripts a worker remembers.
-const PAUSE: Duration = Duration::from_secs(10);
-const PAUSED_MAX: usize = 64;
+/// The log of an attempt may take this share of `maxmemory`, within these bounds.
+const LOG_SHARE: u64 = 8;
+const LOG_BYTES_MIN: u64 = 16 * 1024 * 1024;
+const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The results that a script by itself awaits before it guesses. Most need no second round of reads, and a wrong guess
+/// has a function's library loaded again.
+const WAITS_OF_SCRIPT: u8 = 1;
+const WAITS_OF_FUNCTION: u8 = 3;
+/// Most bytes of log lines that wait for a round.
+const HELD_BYTES_MAX: usize = 64 * 1024;
 
-/// What a worker has learnt of the scripts that it has coordinated.
+/// What a script shows beside its keys and its reply.
+pub(super) enum Output {
+    Line(Level, Vec<u8>),
+    Denial(ReplyTo, commands::acl::Refused),
+}
+
+/// A call that is counted once its operations have run.
+pub(super) struct HeldCall {
+    pub(super) member: u16,
+    pub(super) command: &'static Command,
+    pub(super) argv: Argv,
+    pub(super) marks: Range<usize>,
+    pub(super) has_failed: bool,
+}
+
+/// What the scripts of a run have done on assumptions.
 #[derive(Default)]
-pub(super) struct ScriptHistory {
-    /// Those whose calls depend on their replies too much: a hash of each, and the end of its pause.
-    unpredictable: VecDeque<(u64, Mono)>,
-    pub(super) predictions: PredictionCache,
+pub(crate) struct Held {
+    pub(super) calls: Vec<HeldCall>,
+    outputs: Vec<Output>,
+    output_bytes: usize,
+    /// The outputs that this run has made, and those that any run has shown.
+    made: usize,
+    shown: usize,
+    /// A function has run on an assumption, which it may have kept in a local variable of its library.
+    pub(super) is_tainted: bool,
+    /// Its interpreter, while no script of the attempt runs in it.
+    pub(super) interpreter: Option<Reserved>,
 }
 
-/// How a script's call gets its reply.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
-    Replayed,
-    Guessed,
-    /// Guessed too, but it begins only once the script stops.
-    Queued,
-    /// It begins once the open guesses have been checked.
-    Postponed,
-    /// The script waits for it, unless it is known at once.
-    Awaited,
+impl Held {
+    /// Shows an output once, and only if the run is right up to it.
+    pub(super) fn output(&mut self, env: &Env, queues: &mut Queues, output: Output, is_assumed: bool) {
+        self.made += 1;
+        if self.made > self.shown {
+            self.output_bytes +=
+                size_of::<Output>() + if let Output::Line(_, text) = &output { text.len() } else { 0 };
+            self.outputs.push(output);
+        }
+        if !is_assumed {
+            self.show(env, queues);
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.output_bytes > HELD_BYTES_MAX
+    }
+
+    fn show(&mut self, env: &Env, queues: &mut Queues) {
+        for output in self.outputs.drain(..) {
+            match output {
+                Output::Line(level, text) => crate::shared::script_cache::log(level, &text),
+                Output::Denial(reply_to, refused) => queues.note_denial(env, reply_to, refused),
+            }
+        }
+        (self.shown, self.output_bytes) = (self.shown.max(self.made), 0);
+    }
 }
 
-impl ScriptHistory {
-    /// The guesses of an attempt that begins.
-    pub(super) fn guesses_for(&mut self, env: &Env, group: &Group) -> Guesses {
-        while self.unpredictable.pop_front_if(|(_, until)| *until <= env.now).is_some() {}
-        let may_guess = group.may_guess
-            && group
-                .members
-                .iter()
-                .all(|member| member.scope == Scope::Keys && can_run_on_guesses(member.command))
-            && env.routing.has_partners()
-            && env.routing.map.feature_level() >= FeatureLevel::V0_2
-            && !env.is_over_budget;
-        if !may_guess {
-            return Guesses::default();
-        }
-        let script = first_script(env, group);
-        let is_paused = self.is_paused(script);
-        let mut guesses = Guesses::for_scripts(&group.members, !is_paused);
-        // Predictions are kept by script alone, so restricted users neither get nor teach them.
-        let is_alike =
-            |it: &Member| it.statements[0].caller.is_none() && script_of(it) == script_of(&group.members[0]);
-        if (is_paused || group.members.len() < SCRIPTS_MIN) && group.members.iter().all(is_alike) {
-            guesses.predict(script, &mut self.predictions, env.now);
-        }
-        guesses
+/// That of an attempt which begins, if it would gain by it.
+pub(super) fn speculation_for(env: &Env, group: &Group) -> Option<Box<Speculation>> {
+    let members = &group.members;
+    if !(members.iter().any(Member::has_scripts) || has_several_waits(members)) {
+        return None;
     }
-
-    fn is_paused(&self, script: u64) -> bool {
-        self.unpredictable.iter().any(|(other, _)| *other == script)
+    let level = env.routing.map.feature_level();
+    // Neither a pause, nor a blocked client's attempt, nor the comparison of a watched key can be repeated.
+    let can_run_again =
+        members.iter().all(|it| matches!(it.scope, Scope::Keys | Scope::Multi) && !it.has_pauses)
+            && members[1..].iter().all(|it| it.watches.is_empty());
+    if group.speculating == Speculating::No
+        || group.needs_parts
+        || !can_run_again
+        || !env.routing.has_partners()
+        || level < FeatureLevel::V0_2
+    {
+        return None;
     }
+    let statements = || members.iter().flat_map(|it| &it.statements);
+    let waits = match (statements().count(), statements().next()?.command.run) {
+        (1, Run::Script(scripted)) if scripted.is_function() => WAITS_OF_FUNCTION,
+        (1, _) => WAITS_OF_SCRIPT,
+        _ => 0,
+    };
+    let bytes_max = match env.shared.memory.usage.limit() {
+        0 => LOG_BYTES_MAX,
+        limit => (limit / LOG_SHARE).clamp(LOG_BYTES_MIN, LOG_BYTES_MAX),
+    };
+    Some(Box::new(Speculation::new(Setup {
+        me: env.routing.me,
+        hash_seed: env.node.hash_seed(),
+        wall: env.wall,
+        budget: Budget::new(statements().count(), waits),
+        bytes_max: bytes_max as usize,
+        can_expect: level >= FeatureLevel::V0_3,
+        takes_risks: group.speculating == Speculating::Freely,
+        users: users_of(members),
+    })))
+}
 
-    fn pause(&mut self, script: u64, now: Mono) {
-        if !self.is_paused(script) && self.unpredictable.len() < PAUSED_MAX {
-            self.unpredictable.push_back((script, now + PAUSE));
+/// Whether two commands may each need results for their further operations. Equal moves share a round anyway.
+fn has_several_waits(members: &[Member]) -> bool {
+    let may_wait = |it: &&Statement| {
+        let has_several_keys = || it.command.key_positions(Args::new(&it.arguments())).nth(1).is_some();
+        !it.command.is_single_key_fast()
+            && !matches!(it.command.run, Run::Fanout { .. })
+            && (it.command.derives_keys() || has_several_keys())
+    };
+    let distinct = members.iter().enumerate().filter(|(at, it)| *at == 0 || !it.repeats(&members[at - 1]));
+    distinct.flat_map(|(_, it)| &it.statements).filter(may_wait).nth(1).is_some()
+}
+
+/// See [`Setup::users`].
+fn users_of(members: &[Member]) -> Vec<u16> {
+    fn user(member: &Member) -> Option<impl PartialEq> {
+        member.statements.iter().find_map(|it| it.caller.as_ref()).map(|it| (&it.user, &it.permissions))
+    }
+    if members.iter().all(|it| user(it).is_none()) {
+        return Vec::new();
+    }
+    // Only the requests with scripts name their user.
+    let first_alike = |(at, member): (u16, &Member)| {
+        let is_alike = |other: &Member| other.has_scripts() && user(other) == user(member);
+        (0..at).find(|other| member.has_scripts() && is_alike(&members[usize::from(*other)])).unwrap_or(at)
+    };
+    (0..).zip(members).map(first_alike).collect()
+}
+
+/// Continues a command for as long as the results that it waits for can be assumed. `mark` stands for the operations
+/// that `next` has added, and is returned for the last ones.
+#[inline]
+pub(super) fn run_ahead(
+    env: &Env,
+    planner: &mut Planner<'_>,
+    mut mark: usize,
+    mut next: Next,
+) -> (usize, Next) {
+    loop {
+        match next {
+            Next::Wait(plan) if planner.rounds.assume(mark, Need::Result).is_some() => {
+                mark = planner.rounds.mark();
+                next = resume_timed(env, planner, plan);
+            }
+            next => return (mark, next),
         }
     }
 }
 
 impl TransactionRunner<'_> {
-    /// Plans the queued calls, and checks the guesses that a round has answered.
-    pub(super) fn check_guesses(&mut self, group: &mut Group) -> Result<(), Pause> {
-        let Group { attempt, members, .. } = group;
-        let had_queued = attempt.guesses.has_queued();
-        attempt.guesses.plan_queued(self.env, &mut attempt.rounds);
-        let are_right = attempt.guesses.check(&mut attempt.rounds, |Logged { call, reply, spent }| {
-            let calls = members[usize::from(call.member)].calls.get_or_insert_default();
-            count_call(self.env, calls, call.command, &call.called.argv, *spent, reply);
-        });
-        if !are_right {
-            self.run_again(group);
-        }
-        if had_queued && group.attempt.guesses.has_open() { Err(Pause::Round) } else { Ok(()) }
-    }
-
-    /// Has the participants undo all calls, ahead of those of the next run.
-    pub(super) fn undo_calls(&mut self, group: &mut Group, base: Operation) {
-        let rounds = &mut group.attempt.rounds;
-        for participant in 0..rounds.participants.len() {
-            rounds.push_blind(participant, Operation { action: Action::Undo, ..base }, &[b""]);
-        }
-        group.attempt.guesses.undo();
-        self.run_again(group);
-    }
-
-    /// Forgets all that the scripts have done at the coordinator.
-    fn run_again(&mut self, group: &mut Group) {
-        if group.attempt.guesses.is_futile() {
-            self.transactions.script_history.pause(first_script(self.env, group), self.env.now);
-        }
-        for member in &mut group.members {
-            let progress = std::mem::take(&mut member.progress);
-            member.progress.long_steps = progress.long_steps;
-            member.calls = None;
-            if let Some(script) = progress.script {
-                self.transactions.abandon_script(self.env, *script);
+    /// After a round: lets the run go on if it was right, and otherwise begins the next.
+    pub(super) fn review(&mut self, group: &mut Group) -> Result<(), Pause> {
+        match group.attempt.rounds.speculation.as_mut().and_then(|it| it.review()) {
+            None => Ok(()),
+            Some(Review::Incomplete) => Err(Pause::Round),
+            Some(Review::Failed) => Err(Pause::Refused(Refused::Mispredicted)),
+            Some(Review::Wrong) => self.run_again(group),
+            Some(Review::Right) => {
+                self.release_held(group);
+                Ok(())
             }
         }
+    }
+
+    /// All that the run has assumed was right.
+    pub(super) fn release_held(&mut self, group: &mut Group) {
+        let Attempt { held, rounds, .. } = &mut group.attempt;
+        let Some(speculation) = &rounds.speculation else { return };
+        for HeldCall { member, command, argv, marks, has_failed } in held.calls.drain(..) {
+            // Its request may have been left to a later transaction.
+            let Some(member) = group.members.get_mut(usize::from(member)) else { continue };
+            let (calls, spent) =
+                (member.calls.get_or_insert_default(), speculation.spent(marks).unwrap_or_default());
+            count_call(self.env, calls, command, &argv, spent, if has_failed { b"-" } else { b"" });
+        }
+        held.show(self.env, self.queues);
+        held.is_tainted = false;
+        held.interpreter.take().into_iter().for_each(|it| self.transactions.interpreters.put_back(it));
+    }
+
+    /// Forgets all that the run has done at the coordinator.
+    fn run_again(&mut self, group: &mut Group) -> Result<(), Pause> {
+        let running = &self.env.shared.running_scripts[self.env.index];
+        let mut scripts = group.members.iter_mut().filter_map(|it| it.progress.script.as_mut());
+        if scripts.any(|script| script.suspended.is_killed(running)) {
+            return Err(Pause::Failed(KILLED.to_vec()));
+        }
         let attempt = &mut group.attempt;
-        attempt.at = 0;
-        attempt.published = Default::default();
+        let script = group.members.iter_mut().find_map(|it| it.progress.script.take());
+        self.transactions.discard_run(self.env, script, &mut attempt.held);
+        group.members.iter_mut().for_each(Member::run_again);
+        attempt.rounds.run_again(attempt.clocks.is_some());
+        attempt.script_clock.iter_mut().for_each(|clock| clock.run_again());
+        (attempt.at, attempt.published) = Default::default();
+        Ok(())
     }
 }
 
-/// Chooses the way of a call in database `db`.
-pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Command, args: Args<'_>) -> Way {
-    let guesses = &mut attempt.guesses;
-    if !command.run.is_keyed() {
-        return Way::Awaited;
-    }
-    if guesses.is_replaying() {
-        return Way::Replayed;
-    }
-    // Unlike a draw from one key, RANDOMKEY would draw anew after an undo, and so favour results that lead to none.
-    let draws_anew = command.has(Properties::DRAWS_AT_RANDOM) && command.run.is_everywhere();
-    if draws_anew || env.now.since(attempt.began_at) > AGE_MAX {
-        guesses.stop();
-    }
-    let has_queued = guesses.has_queued() && !planted("overtake-a-queued-call");
-    if command.shortcut_for(args.len()) == Shortcut::Set && !has_queued {
-        return Way::Awaited;
-    }
-
-    let member = u16::try_from(attempt.at).expect("a group is small");
-    let keys = || command.key_positions(args).filter_map(|at| args.get(at));
-    let is_remote = |key| env.routing.own_primary_epoch(env.routing.layout().partition_of(db, key)).is_none();
-    let has_likely_reply = || guesses.is_repetition(command) || guesses.follows_predictions(member, command);
-    let guessed = if has_queued { Way::Queued } else { Way::Guessed };
-    let way = match command.run {
-        // Even with one key it then takes several rounds.
-        _ if attempt.rounds.checks_sizes && commands::cross_shard::stores_from_keys(command, args) => None,
-        // Each call needs the cursor of the one before.
-        Run::Scan => None,
-        // A flush on a wrong guess is expensive.
-        Run::Partitions { .. }
-            if command.flags.has(Flags::WRITE) && !command.has(Properties::INVALIDATES) =>
-        {
-            guesses.loop_of(member, command).map(|_| guessed)
+impl Transactions {
+    /// Ends the script of a run that is given up, and drops what that run has done on assumptions.
+    pub(super) fn discard_run(&mut self, env: &Env, script: Option<Box<Script>>, held: &mut Held) {
+        let Held { is_tainted, mut interpreter, shown, .. } = std::mem::take(held);
+        held.shown = shown;
+        if let Some(script) = script {
+            self.abandon_script(env, script.suspended);
+            interpreter = interpreter.or_else(|| self.interpreters.reserve_last());
         }
-        Run::Partitions { .. } => has_likely_reply().then_some(guessed),
-        _ if command.derives_keys_from(args) || !(guesses.has_open() || keys().any(is_remote)) => None,
-        run if matches!(run, Run::Fanout { .. }) || keys().count() == 1 => {
-            has_likely_reply().then_some(guessed)
+        if let Some(mut interpreter) = interpreter {
+            if is_tainted && !stdx::planted("keep-a-guess-in-a-library") {
+                interpreter.unload_libraries();
+            }
+            self.interpreters.put_back(interpreter);
         }
-        _ => guesses
-            .loop_of(member, command)
-            .filter(|turn| shares_rounds(env, turn, args))
-            .map(|_| Way::Queued),
-    };
-    way.unwrap_or(if guesses.has_open() { Way::Postponed } else { Way::Awaited })
-}
-
-/// Whether a call on several keys needs no round beyond those of the last `turn` of its loop. Otherwise each
-/// call on a wrong guess would cost one.
-fn shares_rounds(env: &Env, turn: &[Logged], args: Args<'_>) -> bool {
-    let Call { command, db, ref called, .. } = turn[0].call;
-    let argv: Vec<&[u8]> = called.argv.iter().collect();
-    let former: BTreeSet<&[u8]> =
-        command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at).copied()).collect();
-    let repeats_move =
-        turn.len() == 1 && command.has(Properties::MOVES_LIST_ELEMENT) && argv == args.as_slice();
-    repeats_move
-        || !matches!(
-            env.routing.destination(&env.routing.partitions_named(db, command, args)),
-            Destination::Split
-        )
-        || command.key_positions(args).filter_map(|at| args.get(at)).all(|key| !former.contains(key))
-}
-
-/// A hash of the body, digest or function that the first request names.
-fn first_script(env: &Env, group: &Group) -> u64 {
-    env.node.hash(script_of(&group.members[0]))
-}
-
-fn script_of(member: &Member) -> &[u8] {
-    member.statements[0].argv.iter().nth(1).unwrap_or_default()
-}
-
-/// Whether it is a script. A function could keep a wrong guess in a local variable of its library.
-pub(crate) fn can_run_on_guesses(command: &Command) -> bool {
-    matches!(command.run, Run::Script(scripted) if !scripted.is_function())
+    }
 }

@@ -3,19 +3,21 @@
 
 use super::execution::resume_timed;
 use super::observation::count_call;
+use super::run_ahead::{HeldCall, Output, run_ahead};
+use super::scan_pages::{self, Page, ScanPages};
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::execute::script::{Called, Question, Start, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
-use crate::observation::wire::calls::Calls;
 use crate::transaction::Operation;
+use crate::transaction::locks::Mode;
 use crate::transaction::plan::{Answer, Next};
 use crate::transaction::publication::needs_transaction;
+use crate::transaction::round::Slot;
+use crate::transaction::speculation::Need;
 use crate::transaction::worker::early_locks::{EarlyLocks, script_time_us};
 use crate::transaction::worker::execution::{Context, Pause, planner};
 use crate::transaction::worker::group::Attempt;
-use crate::transaction::worker::guesses::Call;
 use crate::transaction::worker::member::{Member, Statement};
-use crate::transaction::worker::run_ahead::{Way, choose_way};
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::wire::Scope;
 use crate::worker::env::Env;
@@ -31,12 +33,30 @@ const RUN_MAX: Duration = Duration::from_secs(60);
 /// proportion to their usual wait, and makes progress however busy the worker is.
 const SLICE_MIN: Duration = Duration::from_micros(8);
 const SLICE_MAX: Duration = Duration::from_millis(1);
-/// Operations whose results a script does not need are sent once they exceed this many bytes.
-const BLIND_BYTES_MAX: usize = 64 * 1024;
-/// How long a script computes before its guesses are checked: about a million instructions.
-const TICKS_ON_A_GUESS_MAX: u32 = 10;
+/// The instructions between two ticks take about as long as so many operations.
+const OPERATIONS_PER_TICK: u64 = 64;
 /// Redis's error for a script that is killed while it calls a command.
-const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
+pub(super) const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
+
+/// A script of a transaction, with the call at which it has stopped.
+pub(crate) struct Script {
+    pub(super) suspended: Suspended,
+    /// A call that waits for a round, and how far it has come.
+    waiting: Option<(Call, Next)>,
+    /// A call that begins after the next round.
+    postponed: Option<Called>,
+    pages: Option<Box<ScanPages>>,
+}
+
+/// A call that has begun.
+struct Call {
+    command: &'static Command,
+    called: Called,
+    first_slot: Slot,
+    first_mark: usize,
+    /// It is a SCAN that has run with a larger COUNT.
+    reads_ahead: bool,
+}
 
 impl TransactionRunner<'_> {
     fn begin_script(
@@ -63,9 +83,16 @@ impl TransactionRunner<'_> {
             statement.caller.as_ref().map(|caller| self.scripts.read_caller(self.env, caller)),
             context.is_full,
         );
-        let random_state = attempt.guesses.may_repeat().then(|| {
+        let random_state = attempt.rounds.speculation.is_some().then(|| {
             hash64(self.env.node.hash_seed() ^ u64::from(context.operation.member), &attempt.id.to_bytes())
         });
+        // It runs in the interpreter that was put back last.
+        attempt
+            .held
+            .interpreter
+            .take()
+            .into_iter()
+            .for_each(|it| self.transactions.interpreters.put_back(it));
         let begun = Suspended::new(
             prepared,
             libraries,
@@ -81,7 +108,7 @@ impl TransactionRunner<'_> {
     pub(super) fn run_suspended(
         &mut self,
         statement: &Statement,
-        place: &mut Option<Box<Suspended>>,
+        place: &mut Option<Box<Script>>,
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<Answer, Pause> {
@@ -90,7 +117,7 @@ impl TransactionRunner<'_> {
             // By itself, it would depend on the memory of its primary, and a missing script would be fetched.
             None if context.is_pipelined && context.is_full => return Err(Pause::Failed(Vec::new())),
             None => match self.begin_script(statement, attempt, context) {
-                Ok(script) => Box::new(script),
+                Ok(suspended) => Box::new(Script { suspended, waiting: None, postponed: None, pages: None }),
                 Err(_) if context.is_pipelined => return Err(Pause::Failed(Vec::new())),
                 Err(text) => {
                     let mut bytes = Vec::new();
@@ -101,21 +128,25 @@ impl TransactionRunner<'_> {
         };
         let began = self.env.now;
         let ran = self.run_slice(&mut script, statement, attempt, context);
-        if self.queues.calls.is_full() {
-            self.peers.report_calls(self.env, self.queues, context.reply_to);
-        }
         self.env.now = self.env.node.clock.mono();
-        script.nanos += self.env.now.0 - began.0;
+        script.suspended.nanos += self.env.now.0 - began.0;
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
-            Ok(reply) if script.verdict == Verdict::Continue => {
-                attempt.rounds.timers.add_own(script.nanos);
-                self.transactions.abandon_script(self.env, *script);
+            Ok(reply) if script.suspended.verdict == Verdict::Continue => {
+                attempt.rounds.timers.add_own(script.suspended.nanos);
+                self.transactions.abandon_script(self.env, script.suspended);
+                if attempt.held.is_tainted {
+                    attempt.held.interpreter = self.transactions.interpreters.reserve_last();
+                }
                 Ok(Answer::Known(reply))
             }
-            ran => {
+            Ok(reply) => {
+                self.transactions.discard_run(self.env, Some(script), &mut attempt.held);
+                Err(Pause::Failed(reply))
+            }
+            Err(pause) => {
                 *place = Some(script);
-                Err(ran.map_or_else(|pause| pause, Pause::Failed))
+                Err(pause)
             }
         }
     }
@@ -123,7 +154,7 @@ impl TransactionRunner<'_> {
     /// Gives the script's reply once it has ended.
     fn run_slice(
         &mut self,
-        script: &mut Suspended,
+        script: &mut Script,
         statement: &Statement,
         attempt: &mut Attempt,
         context: Context,
@@ -131,48 +162,48 @@ impl TransactionRunner<'_> {
         let began = self.env.now;
         if let Some(called) = script.postponed.take() {
             self.begin_call(script, called, attempt, context)?;
+        } else if let Some((call, next)) = script.waiting.take() {
+            self.resume_call(script, call, next, attempt, context)?;
         }
         loop {
-            go_on_with_call(self.env, &mut self.queues.calls, script, attempt, context)?;
-            let question = match script.resume(&mut self.transactions.interpreters) {
+            if attempt.rounds.is_due() || attempt.held.is_full() {
+                return Err(Pause::Round);
+            }
+            let suspended = &mut script.suspended;
+            attempt.held.is_tainted |= suspended.is_function() && attempt.rounds.has_assumptions();
+            let question = match suspended.resume(&mut self.transactions.interpreters) {
                 Step::Ended(reply) => {
-                    script.last_error.end(&mut self.queues.calls, &reply);
+                    suspended.last_error.end(&mut self.queues.calls, &reply);
                     return Ok(reply);
                 }
                 Step::Asks(question) => question,
             };
             self.env.now = self.env.node.clock.mono();
             let is_tick = matches!(question, Question::Tick);
-            if script.verdict == Verdict::Continue
-                && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)
-            {
-                // A long script soon starts again by itself, which would forget a kill.
-                let is_alone = !context.is_shared && !context.is_pipelined;
-                if is_alone
-                    && script.show(&self.env.shared.running_scripts[self.env.index], &statement.arguments())
-                    || self.is_killed(context.reply_to)
-                {
-                    script.verdict = Verdict::Kill;
-                } else if is_tick && attempt.script_time + self.env.now.since(began) > RUN_MAX {
-                    script.verdict = Verdict::TimeOut;
-                }
+            let script_time = attempt.script_time + self.env.now.since(began);
+            if is_tick || self.env.now.since(suspended.began_at) > INLINE_MAX {
+                self.judge(suspended, statement, is_tick && script_time > RUN_MAX, context);
             }
             match question {
-                Question::Tick => script.answer_tick(),
-                Question::Call(_) if script.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
+                Question::Tick => {
+                    // A wrong guess may have led it into an endless loop.
+                    attempt.rounds.speculation.iter_mut().for_each(|it| it.work(OPERATIONS_PER_TICK));
+                    suspended.answer_tick();
+                }
+                Question::Log(level, text) => {
+                    let is_assumed = attempt.rounds.has_assumptions();
+                    attempt.held.output(self.env, self.queues, Output::Line(level, text), is_assumed);
+                    suspended.answer_tick();
+                }
+                Question::Call(_) if suspended.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
                 Question::Call(called) => self.begin_call(script, called, attempt, context)?,
             }
             if is_tick
                 && !attempt.has_named_locks
                 && self.env.routing.orders_time()
-                && attempt.script_time + self.env.now.since(began) > INLINE_MAX
+                && script_time > INLINE_MAX
             {
                 attempt.early_locks = Some(EarlyLocks::LongScript);
-                return Err(Pause::Round);
-            }
-            // A wrong guess may have led it into an endless loop.
-            script.ticks_since_guess += u32::from(is_tick);
-            if is_tick && attempt.guesses.has_open() && script.ticks_since_guess > TICKS_ON_A_GUESS_MAX {
                 return Err(Pause::Round);
             }
             if self.env.now >= context.until {
@@ -181,166 +212,248 @@ impl TransactionRunner<'_> {
         }
     }
 
+    /// Decides whether a script that has run for a while may go on.
+    fn judge(&self, script: &mut Suspended, statement: &Statement, is_overdue: bool, context: Context) {
+        // A long script soon starts again by itself, which would forget a kill.
+        let is_alone = !context.is_shared && !context.is_pipelined;
+        let running = &self.env.shared.running_scripts[self.env.index];
+        if script.verdict != Verdict::Continue {
+            return;
+        }
+        if is_alone && script.show(running, &statement.arguments()) || self.is_killed(context.reply_to) {
+            script.verdict = Verdict::Kill;
+        } else if is_overdue {
+            script.verdict = Verdict::TimeOut;
+        }
+    }
+
     fn begin_call(
         &mut self,
-        script: &mut Suspended,
+        script: &mut Script,
         called: Called,
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
+        let Suspended { rules, db, last_error, .. } = &mut script.suspended;
         let argv = called.argv.slices();
         let args = Args::new(&argv);
-        let mut bytes = Vec::new();
         let mut refused = Vec::new();
-        let mut reply = Reply::new(&mut bytes, called.version);
-        let found = script.rules.find(self.env.view(), script.db, args, &mut refused);
-        if !refused.is_empty() && attempt.guesses.has_open() {
-            // The ACL log cannot be undone.
-            drop(argv);
-            script.postponed = Some(called);
-            return Err(Pause::Round);
+        let found = rules.find(self.env.view(), *db, args, &mut refused);
+        for refused in refused {
+            let is_assumed = attempt.rounds.has_assumptions();
+            attempt.held.output(self.env, self.queues, Output::Denial(context.reply_to, refused), is_assumed);
         }
-        refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));
         let command = match found {
             Ok(command) => command,
             Err(text) => {
-                reply.error(&text);
+                let mut bytes = Vec::new();
+                Reply::new(&mut bytes, called.version).error(&text);
                 self.queues.calls.count_refusal(args);
-                script.last_error.note(&mut self.queues.calls, &bytes);
-                script.answer(bytes);
+                last_error.note(&mut self.queues.calls, &bytes);
+                script.suspended.answer(bytes);
                 return Ok(());
             }
         };
-        if let Some(caller) = &script.rules.caller
-            && let Some(reduced) = commands::acl::without_token(&caller.user, script.db, command, args)
+        if let Some(caller) = &rules.caller
+            && let Some(reduced) = commands::acl::without_token(&caller.user, *db, command, args)
         {
-            let called = Called { argv: crate::base::Argv::copy_of(&reduced), version: called.version };
+            let called = Called { argv: crate::base::Argv::copy_of(&reduced), ..called };
             return self.begin_call(script, called, attempt, context);
         }
         drop(argv);
-        self.run_call(script, command, called, attempt, context)
+        let Some(script_time_us) = self.may_begin(command, attempt, context) else {
+            script.postponed = Some(called);
+            return Err(Pause::Round);
+        };
+        self.run_call(script, command, called, script_time_us, attempt, context)
+    }
+
+    /// `None` if a round has to come before a call of this command; otherwise its `TIME`, if it asks for that.
+    fn may_begin(
+        &mut self,
+        command: &Command,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Option<Option<u64>> {
+        let is_everywhere = command.run.is_everywhere();
+        // Another run would show MONITOR the calls again. It would also draw another RANDOMKEY, and so favour the
+        // keys that lead to no further run.
+        let is_final =
+            self.queues.calls.is_full() || is_everywhere && command.has(Properties::DRAWS_AT_RANDOM);
+        if is_final && attempt.rounds.speculation.as_mut().is_some_and(|it| !it.end_runs()) {
+            return None;
+        }
+        if self.queues.calls.is_full() {
+            self.peers.report_calls(self.env, self.queues, context.reply_to);
+        }
+        // A wrong guess must not lock all keys, or flush them.
+        if is_everywhere {
+            let is_new = attempt.all_keys_mode < Some(Mode::of(command));
+            (!is_new || !attempt.rounds.has_open_guess()).then_some(())?;
+            attempt.all_keys_mode = attempt.all_keys_mode.max(Some(Mode::of(command)));
+        }
+        if !command.has(Properties::READS_CLOCK) {
+            return Some(None);
+        }
+        let time_us = script_time_us(self.env, attempt, context.operation.member);
+        if time_us.is_none() {
+            attempt.early_locks = Some(EarlyLocks::Time);
+        }
+        time_us.map(Some)
     }
 
     /// Begins a call that the script may make.
     fn run_call(
         &mut self,
-        script: &mut Suspended,
+        script: &mut Script,
         command: &'static Command,
         called: Called,
+        script_time_us: Option<u64>,
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
+        let context = context_of_call(context, &script.suspended, command, &called);
+        let Suspended { rules, db, .. } = &mut script.suspended;
         let argv = called.argv.slices();
         let args = Args::new(&argv);
-        let way = choose_way(self.env, attempt, script.db, command, args);
-        if way == Way::Postponed {
-            drop(argv);
-            script.postponed = Some(called);
-            return Err(Pause::Round);
-        }
-        let reads_clock = command.has(Properties::READS_CLOCK);
-        let script_time_us =
-            reads_clock.then(|| script_time_us(self.env, attempt, context.operation.member)).flatten();
-        if reads_clock && script_time_us.is_none() {
-            drop(argv);
-            (script.postponed, attempt.early_locks) = (Some(called), Some(EarlyLocks::Time));
-            return Err(Pause::Round);
-        }
-        attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
+        attempt.rounds.needs_room |= rules.needs_room(command) && !context.is_full;
         self.notifier().remember_call(context.reply_to, command, args);
-        script.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.queues.calls.show(self.env.wall, script.db, command, args);
+        rules.has_written |= command.flags.has(Flags::WRITE);
+        self.queues.calls.show(self.env.wall, *db, command, args);
 
-        let first_slot = attempt.rounds.next_slot();
-        let context = context_of_call(context, script, command, &called);
-        if way != Way::Awaited {
-            drop(argv);
-            let call = Call { member: context.operation.member, db: script.db, command, called };
-            return match way {
-                Way::Guessed => self.guess_reply(script, call, attempt, context),
-                Way::Queued => {
-                    let guess = attempt.guesses.queue(call, context, &mut attempt.rounds);
-                    self.answer_by_guess(script, guess, attempt)
-                }
-                _ => self.replay_call(script, &call, attempt),
-            };
-        }
+        let rounds = &mut attempt.rounds;
+        let (first_slot, first_mark) = (rounds.next_slot(), rounds.begin_command());
+        let page = scan_pages::begin_call(&mut script.pages, self.env, *db, command, args, called.version);
+        let reads_ahead = matches!(page, Page::Larger(_));
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, called.version);
-        let next = if !command.run.is_keyed() {
-            let outgoing = &mut self.queues.outgoing.messages;
-            let host = NodeHost::new(&self.env.shared, context.reply_to.worker, outgoing, self.env.now);
-            let host = &mut NodeHost { script_time_us, ..host };
-            script.rules.ask_node(host, &mut script.db, &mut attempt.published, command, args, &mut reply);
-            Next::Done(Answer::Known(bytes))
-        } else if command.shortcut_for(args.len()) == Shortcut::Set {
-            planner(self.env, &mut attempt.rounds, command, args, context).write_blindly();
-            reply.ok();
-            Next::Done(Answer::Known(bytes))
-        } else {
-            planner(self.env, &mut attempt.rounds, command, args, context).begin()
+        let (mark, next) = match page {
+            Page::Known(page) => {
+                drop(argv);
+                self.count(
+                    script,
+                    Call { command, called, first_slot, first_mark, reads_ahead },
+                    &page,
+                    attempt,
+                );
+                script.suspended.answer(page);
+                return Ok(());
+            }
+            Page::Larger(larger) => {
+                (first_mark, planner(self.env, rounds, command, Args::new(&larger.slices()), context).begin())
+            }
+            Page::Plain if !command.run.is_keyed() => {
+                let outgoing = &mut self.queues.outgoing.messages;
+                let host = NodeHost::new(&self.env.shared, context.reply_to.worker, outgoing, self.env.now);
+                let host = &mut NodeHost { script_time_us, ..host };
+                rules.ask_node(host, db, &mut attempt.published, command, args, &mut reply);
+                (first_mark, Next::Done(Answer::Known(bytes)))
+            }
+            Page::Plain if command.shortcut_for(args.len()) == Shortcut::Set => {
+                planner(self.env, rounds, command, args, context).write_blindly();
+                reply.ok();
+                (first_mark, Next::Done(Answer::Known(bytes)))
+            }
+            Page::Plain => {
+                let planner = &mut planner(self.env, rounds, command, args, context);
+                let next = planner.begin();
+                run_ahead(self.env, planner, first_mark, next)
+            }
         };
         drop(argv);
-        take_next(self.env, &mut self.queues.calls, script, attempt, (command, called, first_slot), next)
+        self.take_next(
+            script,
+            Call { command, called, first_slot, first_mark, reads_ahead },
+            mark,
+            next,
+            attempt,
+        )
     }
 
-    /// Adds a call to the next round, and answers it with a guess. It is counted when its true reply comes.
-    fn guess_reply(
+    /// Continues a call whose round has finished.
+    fn resume_call(
         &mut self,
-        script: &mut Suspended,
+        script: &mut Script,
         call: Call,
+        next: Next,
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
-        let rounds = &mut attempt.rounds;
-        let timer = rounds.timers.open(1);
-        let of_script = std::mem::replace(&mut rounds.timers.current, timer);
-        let argv = call.called.argv.slices();
-        let Next::Done(answer) = planner(self.env, rounds, call.command, Args::new(&argv), context).begin()
-        else {
-            unreachable!("only calls of one round are guessed")
+        let (rounds, version) = (&mut attempt.rounds, call.called.version);
+        let (mark, next) = match next {
+            Next::Done(answer) => (rounds.mark(), Next::Done(Answer::Known(answer.resolve(rounds, version)))),
+            Next::Wait(plan) => {
+                let (argv, mark) = (call.called.argv.slices(), rounds.mark());
+                let context = context_of_call(context, &script.suspended, call.command, &call.called);
+                let planner = &mut planner(self.env, rounds, call.command, Args::new(&argv), context);
+                let next = resume_timed(self.env, planner, plan);
+                run_ahead(self.env, planner, mark, next)
+            }
         };
-        drop(argv);
-        rounds.timers.current = of_script;
-        if matches!(answer, Answer::Known(_)) {
-            let known = (call.command, call.called, rounds.next_slot());
-            return take_next(self.env, &mut self.queues.calls, script, attempt, known, Next::Done(answer));
-        }
-        let guess = attempt.guesses.guess(call, answer, timer, rounds);
-        self.answer_by_guess(script, guess, attempt)
+        self.take_next(script, call, mark, next, attempt)
     }
 
-    fn answer_by_guess(
+    /// Answers a call if its reply is known or can be assumed. `mark` stands for its last operations.
+    fn take_next(
         &mut self,
-        script: &mut Suspended,
-        reply: Vec<u8>,
-        attempt: &Attempt,
-    ) -> Result<(), Pause> {
-        script.ticks_since_guess = 0;
-        script.last_error.note(&mut self.queues.calls, &reply);
-        script.answer(reply);
-        if attempt.guesses.is_full() { Err(Pause::Round) } else { Ok(()) }
-    }
-
-    /// Answers a call that the participants have run already. Stops the script if they have run another.
-    fn replay_call(
-        &mut self,
-        script: &mut Suspended,
-        call: &Call,
+        script: &mut Script,
+        call: Call,
+        mark: usize,
+        next: Next,
         attempt: &mut Attempt,
     ) -> Result<(), Pause> {
-        let logged = attempt.guesses.replay(call).ok_or(Pause::Round)?;
-        count_call(
-            self.env,
-            &mut self.queues.calls,
-            call.command,
-            &call.called.argv,
-            logged.spent,
-            &logged.reply,
-        );
-        script.last_error.note(&mut self.queues.calls, &logged.reply);
-        script.answer(logged.reply.clone());
+        let (rounds, version) = (&mut attempt.rounds, call.called.version);
+        let is_scan = matches!(call.command.run, Run::Scan);
+        let need = if call.called.is_for_effect && !is_scan { Need::Success } else { Need::Result };
+        let reply = match next {
+            Next::Done(Answer::Known(reply)) => reply,
+            Next::Done(answer) if let Some(assumed) = rounds.assume(mark, need) => match assumed {
+                Need::Success => protocol::reply::OK.to_vec(),
+                Need::Result => answer.resolve(rounds, version),
+            },
+            next => {
+                script.waiting = Some((call, next));
+                return Err(Pause::Round);
+            }
+        };
+        rounds.free_from(call.first_slot);
+        let reply = match script.pages.as_mut().filter(|_| is_scan) {
+            Some(pages) => pages.end_call(self.env, reply, version, call.reads_ahead),
+            None => reply,
+        };
+        self.count(script, call, &reply, attempt);
+        script.suspended.answer(reply);
         Ok(())
+    }
+
+    /// Counts a call, or holds it until its operations have run.
+    fn count(&mut self, script: &mut Script, call: Call, reply: &[u8], attempt: &mut Attempt) {
+        let (Call { command, called: Called { argv, .. }, first_mark, .. }, rounds) =
+            (call, &mut attempt.rounds);
+        script.suspended.last_error.note(&mut self.queues.calls, reply);
+        let marks = first_mark..rounds.mark();
+        let spent = match &rounds.speculation {
+            Some(speculation) => speculation.spent(marks.clone()),
+            None => {
+                // The time of blind writes goes to the next call that waits for its result.
+                let spent = rounds.timers.take(rounds.timers.current);
+                script.suspended.nanos += spent.nanos;
+                Some(spent)
+            }
+        };
+        match spent {
+            Some(spent) => count_call(self.env, &mut self.queues.calls, command, &argv, spent, reply),
+            None => {
+                let member = u16::try_from(attempt.at).expect("a group is small");
+                attempt.held.calls.push(HeldCall {
+                    member,
+                    command,
+                    argv,
+                    marks,
+                    has_failed: reply.starts_with(b"-"),
+                });
+            }
+        }
     }
 
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
@@ -374,26 +487,6 @@ impl Transactions {
     }
 }
 
-/// Continues a call whose round has finished.
-fn go_on_with_call(
-    env: &Env,
-    calls: &mut Calls,
-    script: &mut Suspended,
-    attempt: &mut Attempt,
-    context: Context,
-) -> Result<(), Pause> {
-    let Some((call, next)) = script.call.take() else { return Ok(()) };
-    let next = match next {
-        Next::Done(answer) => Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version))),
-        Next::Wait(plan) => {
-            let argv = call.1.argv.slices();
-            let context = context_of_call(context, script, call.0, &call.1);
-            resume_timed(env, &mut planner(env, &mut attempt.rounds, call.0, Args::new(&argv), context), plan)
-        }
-    };
-    take_next(env, calls, script, attempt, call, next)
-}
-
 /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
 pub(super) fn note_script_outcome(env: &Env, member: &Member, attempt: &Attempt, was_prepared: bool) {
     if let ([statement], false) =
@@ -416,35 +509,4 @@ fn context_of_call(context: Context, script: &Suspended, command: &Command, call
     let is_in_script = command.derives_keys();
     let operation = Operation { db: script.db, is_in_script, version: called.version, ..context.operation };
     Context { operation, scope: Scope::Keys, ..context }
-}
-
-/// Answers a call if its reply is known.
-fn take_next(
-    env: &Env,
-    calls: &mut Calls,
-    script: &mut Suspended,
-    attempt: &mut Attempt,
-    call: (&'static Command, Called, usize),
-    next: Next,
-) -> Result<(), Pause> {
-    let Next::Done(Answer::Known(reply)) = next else {
-        script.call = Some((call, next));
-        return Err(Pause::Round);
-    };
-    attempt.rounds.free_from(call.2);
-    // The time of blind writes goes to the next call that waits for its result.
-    let spent = attempt.rounds.timers.take(attempt.rounds.timers.current);
-    script.nanos += spent.nanos;
-    count_call(env, calls, call.0, &call.1.argv, spent, &reply);
-    script.last_error.note(calls, &reply);
-    if call.0.run.is_keyed() {
-        let member = u16::try_from(attempt.at).expect("a group is small");
-        attempt.guesses.record(
-            Call { member, db: script.db, command: call.0, called: call.1 },
-            &reply,
-            spent,
-        );
-    }
-    script.answer(reply);
-    if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
 }

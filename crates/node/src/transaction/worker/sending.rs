@@ -28,7 +28,9 @@ impl TransactionRunner<'_> {
             let Some(mut group) = self.transactions.take_group(key) else { continue };
             let Attempt { ref rounds, ref coordinator, heartbeat_at, id, .. } = group.attempt;
             if rounds.sent > 0 && !coordinator.is_unlocked && self.env.now >= heartbeat_at {
-                self.tell_participants(rounds, Header::of_heartbeat(id, activity_of(self.env, &group)));
+                let activity = activity_of(self.env, &group);
+                self.tell_participants(rounds, Header::of_heartbeat(id, activity));
+                group.attempt.has_reported_busy |= activity.is_busy;
                 group.attempt.heartbeat_at = next_heartbeat(self.env);
                 group.attempt.reported = group.attempt.effort();
             }

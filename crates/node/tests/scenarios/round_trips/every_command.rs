@@ -79,10 +79,10 @@ fn in_a_multi() {
 
 #[test]
 fn in_the_loop_of_a_script() {
-    // A scan needs the cursor of the call before, and a guess would bias RANDOMKEY.
-    check("randomkey scan tag.keys", |command, words, count| {
+    // A guess would bias RANDOMKEY.
+    check("randomkey", |command, words, count| {
         let arguments = words.join("','").replace('#', "'..i..'");
-        let body = format!("for i = 1, {count} do redis.pcall('{arguments}') end");
+        let body = format!("for i = 1, {count} do local reply = redis.pcall('{arguments}') end");
         (!command.flags.has(Flags::NOSCRIPT)).then(|| vec![eval(&body, &[])])
     });
 }

@@ -266,9 +266,9 @@ fn moves_answer_as_on_one_node() {
 }
 
 #[test]
-fn no_key_is_read_ahead_of_a_command_that_names_it() {
+fn moves_that_run_ahead_answer_as_on_one_node() {
     moves_answer_as_on_one_node();
-    assert!(fails_with("read-ahead-of-a-write", moves_answer_as_on_one_node));
+    assert!(fails_with("trust-a-guess", moves_answer_as_on_one_node));
 }
 
 #[test]

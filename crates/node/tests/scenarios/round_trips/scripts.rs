@@ -76,7 +76,6 @@ fn compare_with_one_node() {
 fn random_scripts_do_what_they_do_on_one_node() {
     compare_with_one_node();
     assert!(fails_with("trust-a-guess", compare_with_one_node));
-    assert!(fails_with("overtake-a-queued-call", compare_with_one_node));
     assert!(fails_with("keep-the-writes-of-a-wrong-guess", compare_with_one_node));
 }
 
@@ -161,6 +160,11 @@ fn jobs_from_all_nodes_get_their_own_ids_through_broken_links() {
 
 #[test]
 fn a_function_keeps_no_guess_in_its_library() {
+    keep_replies_in_a_library();
+    assert!(fails_with("keep-a-guess-in-a-library", keep_replies_in_a_library));
+}
+
+fn keep_replies_in_a_library() {
     let mut cluster = near(Setup::default());
     let key = cluster.key_on(2, "counter");
     let code = format!(
@@ -174,22 +178,17 @@ fn a_function_keeps_no_guess_in_its_library() {
 }
 
 #[test]
-fn a_script_without_a_loop_waits_only_for_the_replies_that_it_has_needed() {
-    let test = || {
-        let mut apart = Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(20));
-        let [first, second] = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
-        let body = "local c, k = redis.call, '{' .. KEYS[2] .. '}' c('EXISTS', k) local id = c('INCR', KEYS[1]) \
-             c('HSET', k .. id, 'a', 1) c('EXPIRE', k .. id, 99) c('ZADD', k .. 'z', id, id) \
-             c('SADD', k .. 's', id) c('XADD', k .. 'x', '*', 'id', id) c('DEL', k) return c('RPUSH', KEYS[2], id)";
-        let add = [vec![eval(body, &[first, second.clone()])]];
-        // It learns the replies, and then that the id matters.
-        for (id, limit) in (1..).zip([12, 13, 4, 4]) {
-            assert_eq!(apart.within(limit, &add), format!("({id})"));
-        }
-        assert_eq!(numbers(&apart.within(2, &[vec![format!("LRANGE {second} 0 -1")]])), [1, 2, 3, 4]);
-    };
-    test();
-    assert!(fails_with("trust-a-prediction", test));
+fn a_script_waits_only_for_the_replies_that_it_uses() {
+    let mut apart = Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(20));
+    let [first, second] = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
+    let body = "local c, k = redis.call, '{' .. KEYS[2] .. '}' c('EXISTS', k) local id = c('INCR', KEYS[1]) \
+         c('HSET', k .. id, 'a', 1) c('EXPIRE', k .. id, 99) c('ZADD', k .. 'z', id, id) \
+         c('SADD', k .. 's', id) c('XADD', k .. 'x', '*', 'id', id) c('DEL', k) return c('RPUSH', KEYS[2], id)";
+    let add = [vec![eval(body, &[first, second.clone()])]];
+    for id in 1..=4 {
+        assert_eq!(apart.within(4, &add), format!("({id})"));
+    }
+    assert_eq!(numbers(&apart.within(2, &[vec![format!("LRANGE {second} 0 -1")]])), [1, 2, 3, 4]);
 }
 
 #[test]

@@ -62,7 +62,12 @@ fn begin_slow_script(cluster: &mut Cluster, before: &str, after: &str, keys: &[&
     let (client, far) = (cluster.connect(0), cluster.key_on(2, "far"));
     cluster.check(client, &format!("GET {far}"), "nil");
     cluster.net.stall(2, 0, true);
-    cluster.send_timed(client, &format!("{before} redis.call('GET', '{far}') {after}"), &[], keys);
+    cluster.send_timed(
+        client,
+        &format!("{before} local far = redis.call('GET', '{far}') {after}"),
+        &[],
+        keys,
+    );
     client
 }
 

@@ -4,7 +4,6 @@ use commands::table::Group;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 
 use crate::transaction::multi::is_publish;
-use crate::transaction::worker::run_ahead::can_run_on_guesses;
 use crate::worker::env::Env;
 use crate::worker::parse::{Argv, ParsedBatch, Step};
 use crate::worker::request::may_raise_event;
@@ -27,7 +26,7 @@ pub(crate) struct Upcoming<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Keys,
-    /// Scripts guess their replies only among themselves.
+    /// Scripts share a transaction only among themselves.
     Script,
     /// It locks all keys, which only pays if several such commands follow.
     AllKeys,
@@ -72,7 +71,7 @@ impl Upcoming<'_> {
             // Only their events can be kept in order.
             _ if env.wanted_events().tells_commands() => is_plain(command) && step.locations.len() == 1,
             Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
-            Run::Script(_) => can_run_on_guesses(command) && !step.locations.is_empty(),
+            Run::Script(_) => !step.locations.is_empty(),
             _ => is_publish(command) || is_plain(command) && !step.locations.is_empty(),
         };
         fits.then(|| Kind::of(command))

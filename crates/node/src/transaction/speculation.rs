@@ -1,0 +1,527 @@
+//! Speculation: an attempt goes on with predicted results, so that its rounds follow the depth of dependence and not
+//! the number of its commands. See `docs/design/0039-speculation.md`.
+//!
+//! ```text
+//!  plan on predicted results --> rounds --> all were right: go on, or commit
+//!     ^                            | one was wrong
+//!     |                            v
+//!     |       plan again on the true results --> the same operations: go on, or commit
+//!     |                            | another operation
+//!     +-- the participants undo all, keep their locks, and get the operations again
+//! ```
+//! Each plan from the start is a *run*. The participants execute every operation. What commits is a run that has made
+//! exactly the operations since their last undo, and has seen their true results. So a [prediction](predictor) decides
+//! only how many rounds that takes, and the [`budget`] how much work it may waste. Neither reads a clock.
+
+mod budget;
+mod copies;
+mod predictor;
+
+pub(crate) use self::budget::Budget;
+
+use self::predictor::{Names, Prediction, Predictor};
+use super::Operation;
+use super::message::{Action, SKIPPED, digest_in_any_order, digest_of};
+use super::round::Slot;
+use super::timers::{Spent, Timer};
+use crate::base::{Argv, ArgvIter};
+use std::ops::Range;
+use std::sync::Arc;
+use stdx::{NodeId, Wall, planted};
+
+/// Most operations of a round, and most bytes of their arguments and predicted results. A participant runs its
+/// share in one go.
+const ROUND_OPERATIONS_MAX: usize = 4_096;
+const ROUND_BYTES_MAX: usize = 1024 * 1024;
+/// About what the predictor's tables take for each operation.
+const TABLE_BYTES: usize = 128;
+/// True results may exceed the limit of the log so many times before the attempt is given up.
+const OVERRUN_MAX: usize = 4;
+
+/// What an attempt's speculation begins with.
+pub(crate) struct Setup {
+    pub(crate) me: NodeId,
+    pub(crate) hash_seed: u64,
+    pub(crate) wall: Wall,
+    pub(crate) budget: Budget,
+    /// Beyond so many bytes the log is dropped, and no further run is possible.
+    pub(crate) bytes_max: usize,
+    /// Whether participants check assumptions in the last round: [`Action::Expect`].
+    pub(crate) can_expect: bool,
+    /// Whether it makes assumptions whose failure would cost the whole attempt, not just a run.
+    pub(crate) takes_risks: bool,
+    /// For each request, the first one of the same user. Empty if no user is restricted.
+    pub(crate) users: Vec<u16>,
+}
+
+/// How much of a result its consumer looks at.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Need {
+    /// Only whether it is an error.
+    Success,
+    Result,
+}
+
+/// What the rounds have shown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Review {
+    /// Further rounds have to follow.
+    Incomplete,
+    /// All assumptions so far were right.
+    Right,
+    /// One was wrong, and a new run has begun.
+    Wrong,
+    /// No new run is possible.
+    Failed,
+}
+
+/// An operation that a planner has made.
+pub(super) struct Planned<'a> {
+    pub(super) participant: usize,
+    pub(super) node: NodeId,
+    pub(super) operation: Operation,
+    pub(super) arguments: &'a [&'a [u8]],
+    pub(super) slot: Option<Slot>,
+    pub(super) timer: Timer,
+}
+
+/// What the result of an operation in a round is for.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    /// It is at this place in the log.
+    Logged(usize),
+    /// It fetches the copy with this number.
+    Copy(usize),
+}
+
+/// An operation for the next round.
+pub(super) struct Outgoing<'a> {
+    pub(super) participant: usize,
+    pub(super) encoded: &'a [u8],
+    pub(super) purpose: Purpose,
+    pub(super) timer: Timer,
+    pub(super) member: u16,
+}
+
+struct Logged {
+    encoded: Box<[u8]>,
+    participant: usize,
+    member: u16,
+    names: Names,
+    /// Where its result goes, unless the run has assumed that.
+    slot: Option<Slot>,
+    timer: Timer,
+    spent: Spent,
+    assumed: Option<Need>,
+    outcome: Outcome,
+}
+
+enum Outcome {
+    /// It has not run since the last undo.
+    Pending(Option<Prediction>),
+    Known(Arc<[u8]>),
+}
+
+impl Logged {
+    fn is_pending(&self) -> bool {
+        matches!(self.outcome, Outcome::Pending(_))
+    }
+
+    /// Its true or predicted result.
+    fn result(&self) -> Option<&Arc<[u8]>> {
+        match &self.outcome {
+            Outcome::Pending(prediction) => prediction.as_ref().map(|it| &it.result),
+            Outcome::Known(result) => Some(result),
+        }
+    }
+
+    fn log_bytes(&self) -> usize {
+        size_of::<Logged>() + self.encoded.len()
+    }
+
+    fn round_bytes(&self) -> usize {
+        self.encoded.len() + self.result().map_or(0, |result| result.len())
+    }
+
+    /// Its result, if that was seen before an undo.
+    fn exact_prediction(&self) -> Option<&Arc<[u8]>> {
+        match &self.outcome {
+            Outcome::Pending(Some(Prediction { result, is_exact: true })) => Some(result),
+            _ => None,
+        }
+    }
+}
+
+fn is_error(result: &[u8]) -> bool {
+    result.starts_with(b"-")
+}
+
+/// The log of an attempt's operations, and what its present run has assumed of them.
+pub(crate) struct Speculation {
+    me: NodeId,
+    log: Vec<Logged>,
+    /// How many of them the present run has made. It is replaying the others.
+    made: usize,
+    /// How many of the first have run.
+    executed: usize,
+    /// The participants have run operations that are no longer in the log.
+    needs_undo: bool,
+    /// Some pending operation is for another node.
+    has_remote: bool,
+    pending_bytes: usize,
+    /// Rounds are under way until no operation is pending.
+    is_sending: bool,
+    has_assumptions: bool,
+    has_ever_assumed: bool,
+    first_wrong: Option<usize>,
+    bytes: usize,
+    bytes_max: usize,
+    /// The log goes back to the attempt's start, so there can be another run.
+    is_whole: bool,
+    /// An operation has come that no undo would take back.
+    needs_parts: bool,
+    can_expect: bool,
+    takes_risks: bool,
+    budget: Budget,
+    predictor: Predictor,
+}
+
+impl Speculation {
+    pub(crate) fn new(setup: Setup) -> Speculation {
+        let Setup { me, hash_seed, wall, budget, bytes_max, can_expect, takes_risks, users } = setup;
+        Speculation {
+            me,
+            log: Vec::new(),
+            made: 0,
+            executed: 0,
+            needs_undo: false,
+            has_remote: false,
+            pending_bytes: 0,
+            is_sending: false,
+            has_assumptions: false,
+            has_ever_assumed: false,
+            first_wrong: None,
+            bytes: 0,
+            bytes_max,
+            is_whole: true,
+            needs_parts: false,
+            can_expect: can_expect && takes_risks,
+            takes_risks,
+            budget,
+            predictor: Predictor::new(hash_seed, wall, users),
+        }
+    }
+
+    /// Whether operations with this action go through the log. The others only concern locks, or the commit.
+    pub(crate) fn logs(action: Action) -> bool {
+        use Action::{Apply, Fetch, KeyLookup, Part, Run, RunInParts, RunWithCopies, Try};
+        matches!(action, Run | RunWithCopies | Try | KeyLookup | Fetch | Apply | Part | RunInParts)
+    }
+
+    /// Adds an operation. Returns its result and time if the participant has already run it at this place.
+    pub(super) fn add(&mut self, planned: &Planned<'_>) -> Option<(&[u8], Spent)> {
+        let &Planned { participant, node, operation, arguments, slot, timer } = planned;
+        if matches!(operation.action, Action::Part | Action::RunInParts) {
+            self.needs_parts = true;
+            return None;
+        }
+        let mut encoded = Argv::default();
+        operation.encode(arguments, &mut encoded);
+        let at = self.made;
+        let is_same = |it: &Logged| it.participant == participant && *it.encoded == *encoded.bytes;
+        let is_replay = self.log.get(at).is_some_and(is_same);
+        if !is_replay {
+            self.diverge();
+        }
+        self.made += 1;
+        self.budget.work(1);
+        let (names, prediction) = self.predictor.step(planned, at);
+        if is_replay {
+            let logged = &mut self.log[at];
+            (logged.slot, logged.timer, logged.assumed) = (slot, timer, None);
+            let result = logged.result().expect("a new run begins only when all have run");
+            self.predictor.see(names, result);
+            return Some((result, logged.spent));
+        }
+        let logged = Logged {
+            encoded: Box::from(&*encoded.bytes),
+            participant,
+            member: operation.member,
+            names,
+            slot,
+            timer,
+            spent: Spent::default(),
+            assumed: None,
+            outcome: Outcome::Pending(prediction),
+        };
+        self.has_remote |= node != self.me;
+        self.bytes += logged.log_bytes();
+        self.pending_bytes += logged.round_bytes();
+        self.log.push(logged);
+        None
+    }
+
+    /// If the log has operations that the run has not made, the participants undo all, and get those of the run again.
+    fn diverge(&mut self) {
+        if self.made == self.log.len() {
+            return;
+        }
+        self.bytes -= self.log.drain(self.made..).map(|it| it.log_bytes()).sum::<usize>();
+        for logged in &mut self.log {
+            logged.outcome = Outcome::Pending(logged.result().cloned().map(Prediction::exact));
+            self.has_assumptions |= logged.assumed.is_some();
+            self.pending_bytes += logged.round_bytes();
+        }
+        (self.executed, self.needs_undo, self.has_remote) = (0, true, true);
+    }
+
+    /// The place of the next operation.
+    pub(super) fn mark(&self) -> usize {
+        self.made
+    }
+
+    /// Like [`Speculation::mark`], but earlier marks are of no more use.
+    pub(super) fn begin_command(&mut self) -> usize {
+        if (!self.is_whole || self.bytes > self.bytes_max)
+            && !self.has_pending()
+            && self.made == self.log.len()
+        {
+            self.drop_log();
+        }
+        self.made
+    }
+
+    fn drop_log(&mut self) {
+        self.log.clear();
+        self.predictor.forget();
+        (self.made, self.executed, self.bytes, self.is_whole) = (0, 0, 0, false);
+    }
+
+    /// Before something that must not be repeated: rules out a further run. False if a round has to come first.
+    pub(crate) fn end_runs(&mut self) -> bool {
+        self.diverge();
+        if !self.has_pending() {
+            self.drop_log();
+            self.takes_risks = false;
+        }
+        !self.has_pending()
+    }
+
+    /// Lets the run go on without a round, as far as it needs the operations from `mark` on. Puts what it is to see
+    /// into `results`. Returns what it has assumed, or `None` if it has to wait.
+    pub(super) fn assume(&mut self, mark: usize, need: Need, results: &mut [Vec<u8>]) -> Option<Need> {
+        let mut wanted = self.log[mark..self.made].iter().filter(|it| it.slot.is_some());
+        let may_fail = wanted.clone().any(|it| it.result().is_some_and(|result| is_error(result)));
+        let need = if may_fail { Need::Result } else { need };
+        let is_pending = wanted.any(Logged::is_pending);
+        if self.needs_parts || is_pending && !self.may_assume() {
+            return None;
+        }
+        if is_pending && need == Need::Result {
+            self.predict(mark)?;
+        }
+        for logged in &mut self.log[mark..self.made] {
+            let Some(slot) = logged.slot.take() else { continue };
+            logged.assumed = Some(need);
+            if let (Outcome::Pending(Some(prediction)), Need::Result) = (&logged.outcome, need) {
+                results[slot] = prediction.result.to_vec();
+            }
+        }
+        self.has_assumptions |= is_pending;
+        self.has_ever_assumed |= is_pending;
+        Some(need)
+    }
+
+    fn may_assume(&self) -> bool {
+        !self.is_due() && if self.is_whole { self.budget.has_run_left() } else { self.takes_risks }
+    }
+
+    /// Gives each operation from `mark` on a prediction, if it needs one and all can have one.
+    fn predict(&mut self, mark: usize) -> Option<()> {
+        let is_certain = |it: &Logged| match &it.outcome {
+            Outcome::Pending(prediction) => {
+                it.slot.is_none() || prediction.as_ref().is_some_and(|it| it.is_exact)
+            }
+            Outcome::Known(_) => true,
+        };
+        if self.log[mark..self.made].iter().all(is_certain) {
+            return Some(());
+        }
+        // A round within this node costs less than a wrong guess.
+        if !(self.has_remote
+            && (self.is_whole || self.budget.has_been_right_for_long())
+            && self.budget.may_guess())
+        {
+            return None;
+        }
+        for (at, logged) in (mark..).zip(&mut self.log[mark..self.made]) {
+            if let (Outcome::Pending(prediction @ None), Some(_)) = (&mut logged.outcome, logged.slot) {
+                let (operation, arguments) = Operation::decode(&mut ArgvIter { bytes: &logged.encoded })?;
+                let result =
+                    self.predictor.guess(logged.names, operation, &arguments, logged.participant, at)?;
+                self.pending_bytes += result.len();
+                *prediction = Some(Prediction { result, is_exact: false });
+            }
+        }
+        self.budget.open_guess();
+        Some(())
+    }
+
+    /// Counts work of the run that makes no operation, in operations.
+    pub(crate) fn work(&mut self, operations: u64) {
+        self.budget.work(operations);
+    }
+
+    fn has_pending(&self) -> bool {
+        self.needs_undo || self.executed < self.made
+    }
+
+    /// Whether the run has to stop for a round.
+    pub(super) fn is_due(&self) -> bool {
+        let is_full =
+            if self.budget.has_open_guess() { self.budget.is_far_ahead() } else { !self.fits_one_round() };
+        self.has_pending() && (is_full || self.bytes + self.pending_bytes > self.bytes_max)
+    }
+
+    fn fits_one_round(&self) -> bool {
+        self.made.saturating_sub(self.executed) < ROUND_OPERATIONS_MAX && self.pending_bytes < ROUND_BYTES_MAX
+    }
+
+    /// Whether the run relies on something that no round has confirmed yet.
+    pub(crate) fn has_assumptions(&self) -> bool {
+        self.has_assumptions
+    }
+
+    /// Whether that is more than results which it has seen before, and the success of commands.
+    pub(crate) fn has_open_guess(&self) -> bool {
+        self.budget.has_open_guess()
+    }
+
+    pub(crate) fn has_ever_assumed(&self) -> bool {
+        self.has_ever_assumed
+    }
+
+    /// Whether a command moves a large value in parts, which needs an attempt without speculation.
+    pub(crate) fn needs_parts(&self) -> bool {
+        self.needs_parts
+    }
+
+    /// The time of these operations; `None` while one is pending.
+    pub(crate) fn spent(&self, marks: Range<usize>) -> Option<Spent> {
+        let mut spent = Spent::default();
+        for logged in &self.log[marks] {
+            (!logged.is_pending()).then(|| spent.add(logged.spent))?;
+        }
+        Some(spent)
+    }
+
+    /// The run has ended. Returns whether all that is pending may go with the last round.
+    pub(super) fn finish(&mut self) -> bool {
+        self.diverge();
+        self.fits_one_round()
+            && !self.budget.has_open_guess()
+            && !self.predictor.has_mixed_orders()
+            && (self.can_expect || !self.has_assumptions)
+    }
+
+    /// Whether the next round has to begin with an undo.
+    pub(super) fn take_undo(&mut self) -> bool {
+        self.is_sending |= self.needs_undo;
+        std::mem::take(&mut self.needs_undo)
+    }
+
+    /// Hands out the operations of the next round.
+    pub(super) fn send(&mut self, is_last: bool, mut out: impl FnMut(Outgoing<'_>)) {
+        if self.executed >= self.made {
+            return;
+        }
+        if !is_last && self.is_whole {
+            self.predictor.fetch_copies(self.executed, &mut out);
+        }
+        self.is_sending = true;
+        let mut bytes = 0;
+        let pending = self.log.iter().enumerate().skip(self.executed).filter(|(_, it)| it.is_pending());
+        for (at, logged) in pending.take(ROUND_OPERATIONS_MAX) {
+            let &Logged { ref encoded, participant, timer, member, .. } = logged;
+            out(Outgoing { participant, encoded, purpose: Purpose::Logged(at), timer, member });
+            bytes += logged.round_bytes();
+            if bytes >= ROUND_BYTES_MAX && !is_last {
+                break;
+            }
+        }
+    }
+
+    /// The digest for [`Action::Expect`], if the run relies on this result.
+    pub(super) fn expectation(&self, purpose: Purpose) -> Option<u64> {
+        let Purpose::Logged(at) = purpose else { return None };
+        let logged = &self.log[at];
+        Some(match (logged.assumed?, logged.exact_prediction()) {
+            (Need::Success, _) => digest_of(None),
+            (Need::Result, Some(seen)) if self.predictor.allows_any_order() => digest_in_any_order(seen),
+            (Need::Result, _) => digest_of(logged.result().map(|it| &**it)),
+        })
+    }
+
+    /// Takes a result. Returns its slot if the run waits for it.
+    pub(super) fn receive(&mut self, purpose: Purpose, result: &[u8], spent: Spent) -> Option<Slot> {
+        let at = match purpose {
+            _ if result == SKIPPED => return None,
+            Purpose::Copy(number) => {
+                self.bytes += result.len();
+                self.predictor.take_copy(number, result);
+                return None;
+            }
+            Purpose::Logged(at) => at,
+        };
+        let logged = &mut self.log[at];
+        let foreseen = logged.result().filter(|it| ***it == *result).cloned().or_else(|| {
+            logged.exact_prediction().filter(|seen| self.predictor.keeps_order_of(seen, result)).cloned()
+        });
+        let is_right = match logged.assumed {
+            Some(Need::Success) => !is_error(result) || planted("overlook-the-error-of-an-unused-reply"),
+            Some(Need::Result) => foreseen.is_some() || planted("trust-a-guess"),
+            None => true,
+        };
+        if !is_right {
+            self.first_wrong = Some(self.first_wrong.map_or(at, |first| first.min(at)));
+        }
+        let result = foreseen.unwrap_or_else(|| {
+            self.bytes += result.len();
+            result.into()
+        });
+        self.bytes += usize::from(self.predictor.learn(logged.names, &result)) * TABLE_BYTES;
+        (logged.outcome, logged.spent) = (Outcome::Known(result), spent);
+        logged.slot.take()
+    }
+
+    /// Judges the run after a round; `None` if that had no part in the speculation.
+    pub(crate) fn review(&mut self) -> Option<Review> {
+        if !self.is_sending {
+            return None;
+        }
+        self.executed += self.log[self.executed..].iter().take_while(|it| !it.is_pending()).count();
+        if self.has_pending() {
+            return Some(if self.bytes > OVERRUN_MAX * self.bytes_max {
+                Review::Failed
+            } else {
+                Review::Incomplete
+            });
+        }
+        (self.is_sending, self.has_assumptions, self.has_remote, self.pending_bytes) =
+            (false, false, false, 0);
+        if self.predictor.has_mixed_orders() {
+            return Some(Review::Failed);
+        }
+        let Some(wrong) = self.first_wrong.take() else {
+            self.budget.confirm();
+            return Some(Review::Right);
+        };
+        if !self.is_whole {
+            return Some(Review::Failed);
+        }
+        self.budget.run_again(wrong as u64);
+        self.predictor.run_again();
+        self.made = 0;
+        Some(Review::Wrong)
+    }
+}
