@@ -19,7 +19,7 @@ const QUICK_SCENARIOS: &[&str] =
 
 /// The further scenarios of `ci`. They need Redis, Valkey, Schemathesis, Upstash's SDKs or a browser.
 const CI_SCENARIOS: &[&str] =
-    &["differential", "command-table", "followers", "openapi", "upstash", "console"];
+    &["differential", "branching", "command-table", "followers", "openapi", "upstash", "console"];
 
 /// `--full` runs every scenario but these. The first seven measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.

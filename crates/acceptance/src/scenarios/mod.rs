@@ -1,6 +1,7 @@
 //! The table of scenarios: one row and one file for each.
 
 mod addresses;
+mod branching;
 mod chart;
 mod clients;
 mod compose;
@@ -282,6 +283,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "differential",
         what: "random programs, every reply compared with Redis or Valkey",
         run: differential::run,
+    },
+    Scenario {
+        name: "branching",
+        what: "random scripts that branch on replies, compared with Valkey",
+        run: branching::run,
     },
     Scenario {
         name: "command-table",
