@@ -142,6 +142,16 @@ pub const BUGS: &[Bug] = &[
         name: "show-messages-again",
         what: "a node shows the messages of a transaction whenever they arrive",
     },
+    Bug {
+        name: "change-a-prefix-rule-despite-its-keys",
+        what: "a primary confirms that no key has a prefix although one has",
+    },
+    Bug { name: "serve-a-closed-prefix", what: "keys are written while the rule for their prefix changes" },
+    Bug { name: "trust-a-guess", what: "a script commits although it has run on a wrong reply" },
+    Bug {
+        name: "keep-the-writes-of-a-wrong-guess",
+        what: "a participant does not undo a run that went on with a wrong reply",
+    },
     Bug { name: "drop-the-slow-replica", what: "the only replica is dropped because it is busy" },
     Bug {
         name: "purge-before-the-snapshot",

@@ -28,6 +28,7 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
         },
         documents: Some(documents),
         has_subscribers: true,
+        changes_prefix_rules: has("prefix-rules"),
         is_persistent: has("log"),
         syncs_every_second: value("log") == "everysec",
         takes_snapshots: has("snapshots"),

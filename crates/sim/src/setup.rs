@@ -76,6 +76,8 @@ pub struct Setup {
     pub has_subscribers: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
+    /// Clients set and remove prefix rules for those groups.
+    pub changes_prefix_rules: bool,
     /// Each node's memory limit is up to twice the least.
     pub has_unequal_limits: bool,
     /// After the random faults, one node fails at a time, and no client may notice.
@@ -130,6 +132,7 @@ impl Setup {
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
             has_subscribers: false,
             one_slot_share: 0.1,
+            changes_prefix_rules: false,
             has_unequal_limits: false,
             has_single_failures: false,
             loses_power: false,

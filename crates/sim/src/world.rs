@@ -128,7 +128,7 @@ pub(crate) struct World {
     pub(crate) makes_faults: bool,
     /// A node that is to be stopped as soon as an answer is on its way to it.
     pub(crate) stops_next: Option<usize>,
-    /// The next node that takes a request on several keys is killed.
+    /// The next node that takes a request on several keys, or one that publishes, is killed.
     pub(crate) kills_next: bool,
     /// The old id of a node that lost its disk, which stays in the map until it is forgotten.
     pub(crate) wiped: Option<NodeId>,

@@ -37,7 +37,9 @@ fn no_write_is_lost_and_no_read_is_stale() {
 
 #[test]
 fn subscribers_get_messages_once_and_in_order() {
-    let setup = |seed| Setup { has_subscribers: true, ..Setup::of_seed(seed, NODES) };
+    // At a distance, more faults strike between a transaction's prepare and its messages.
+    let distance = std::time::Duration::from_millis(2);
+    let setup = |seed| Setup { has_subscribers: true, distance, ..Setup::of_seed(seed, NODES) };
     let mut messages = 0;
     for seed in 0..SEEDS / 2 {
         let report = run(setup(seed));
@@ -45,10 +47,27 @@ fn subscribers_get_messages_once_and_in_order() {
         messages += report.messages;
     }
     assert!(messages > 10 * SEEDS, "{messages} messages");
-    for (name, anomaly) in
-        [("recover-without-messages", Anomaly::LostMessage), ("show-messages-again", Anomaly::WrongMessage)]
-    {
-        let finds = |seed| run_with(setup(seed), Some(&Bug { name, what: "" })).anomalies.contains(&anomaly);
+    // Messages that participants leave out are lost, or come late from a coordinator that was cut off.
+    let is_of_messages = |it: &Anomaly| matches!(it, Anomaly::LostMessage | Anomaly::WrongMessage);
+    for name in ["recover-without-messages", "show-messages-again"] {
+        let finds =
+            |seed| run_with(setup(seed), Some(&Bug { name, what: "" })).anomalies.iter().any(is_of_messages);
+        assert!((0..100).any(finds), "{name}");
+    }
+}
+
+#[test]
+fn no_key_is_lost_while_prefix_rules_change() {
+    let setup = |seed| Setup { changes_prefix_rules: true, ..Setup::of_seed(seed, NODES) };
+    let mut changes = 0;
+    for seed in 0..SEEDS / 2 {
+        let report = run(setup(seed));
+        assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
+        changes += report.multi_key.rule_changes;
+    }
+    assert!(changes > SEEDS, "{changes} changes");
+    for name in ["change-a-prefix-rule-despite-its-keys", "serve-a-closed-prefix"] {
+        let finds = |seed| !run_with(setup(seed), Some(&Bug { name, what: "" })).violations.is_empty();
         assert!((0..100).any(finds), "{name}");
     }
 }

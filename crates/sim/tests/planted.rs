@@ -8,8 +8,8 @@ use std::path::Path;
 /// The calls by which a directed test turns a bug on.
 const PLANTING_CALLS: &[&str] = &["fails_with(", "guards_against(", "plant(Some("];
 
-/// Bugs that many runs meet, so that no seed has to be kept: for single keys, counters, transactions, the cache-aside
-/// workload and the invariants.
+/// Bugs that many runs meet, so that no seed has to be kept: for single keys, counters, transactions, speculation,
+/// the cache-aside workload and the invariants.
 #[test]
 fn the_simulator_finds_common_bugs() {
     for name in [
@@ -18,6 +18,8 @@ fn the_simulator_finds_common_bugs() {
         "abort-without-undo",
         "fill-despite-an-invalidated-tag",
         "serve-without-lease",
+        "trust-a-guess",
+        "keep-the-writes-of-a-wrong-guess",
     ] {
         let finds =
             |seed| !run_with(Setup::of_seed(seed, 5), Some(&Bug { name, what: "" })).violations.is_empty();

@@ -18,6 +18,8 @@ pub struct Figures {
     pub in_doubt: u64,
     /// For each command by name: how often its reply was not an error, nil, empty or 0.
     pub successes: BTreeMap<&'static str, u64>,
+    /// Changes of prefix rules that were accepted.
+    pub rule_changes: u64,
     /// The cache-aside workload, which the other counts leave out.
     pub cache: CacheFigures,
 }
@@ -52,6 +54,7 @@ impl Figures {
         self.multi_key += other.multi_key;
         self.refused += other.refused;
         self.in_doubt += other.in_doubt;
+        self.rule_changes += other.rule_changes;
         self.cache.hits += other.cache.hits;
         self.cache.stale_hits += other.cache.stale_hits;
         self.cache.fills += other.cache.fills;

@@ -12,6 +12,7 @@ pub const OPTIONS: &[(&str, &[&str])] = &[
     ("compression", &["no", "auto", "auto", "always"]),
     ("store", &["no", "no", "evicting", "together", "noeviction"]),
     ("indexes", &["no", "yes"]),
+    ("prefix-rules", &["no", "yes"]),
     ("log", &["no", "no", "everysec", "always"]),
     ("snapshots", &["no", "yes"]),
     ("acks", &["insync", "insync", "insync", "insync", "primary"]),

@@ -9,6 +9,10 @@ use stdx::{Mono, Random};
 
 /// Unexpected replies that are kept until the driver takes them.
 const UNEXPECTED_MAX: usize = 20;
+/// Share of requests that change a prefix rule, in a run that has them.
+const RULE_CHANGES: f64 = 0.03;
+/// The errors by which such a change is rightly refused, besides those of the cluster.
+const RULE_REFUSALS: [&str; 2] = ["has keys that begin with", "there is no rule"];
 
 /// Which replies a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,10 +33,17 @@ struct Pending {
     operation: Operation,
 }
 
+fn group_name(workload: Workload, id: u64) -> String {
+    format!("{workload:?}{id}").to_lowercase()
+}
+
 /// Generates operations for any number of clients, and records what comes of them.
 pub struct Workloads {
     random: Random,
     one_slot_share: f64,
+    changes_rules: bool,
+    /// The clients whose request is a change of a prefix rule.
+    changing_rules: BTreeSet<usize>,
     groups: BTreeMap<u64, KeyGroup>,
     groups_made: u64,
     /// The group that takes the new operations of each workload.
@@ -47,11 +58,14 @@ pub struct Workloads {
 }
 
 impl Workloads {
-    /// In `one_slot_share` (0 to 1) of the groups the keys share a hash tag; in the others they spread out.
-    pub fn new(seed: u64, one_slot_share: f64) -> Workloads {
+    /// In `one_slot_share` (0 to 1) of the groups the keys share a hash tag; in the others they spread out,
+    /// unless a prefix rule holds them. With `changes_rules`, clients set and remove such rules.
+    pub fn new(seed: u64, one_slot_share: f64, changes_rules: bool) -> Workloads {
         Workloads {
             random: Random::seeded(seed),
             one_slot_share,
+            changes_rules,
+            changing_rules: BTreeSet::new(),
             groups: BTreeMap::new(),
             groups_made: 0,
             current: BTreeMap::new(),
@@ -65,11 +79,46 @@ impl Workloads {
 
     /// Begins an operation for a client that has none in flight; returns the pipeline to send.
     pub fn begin(&mut self, client: Client, workload: Workload, now: Mono) -> Vec<CommandLine> {
+        if self.changes_rules && self.random.chance(RULE_CHANGES) {
+            self.changing_rules.insert(client.number);
+            return vec![self.change_of_rule(workload)];
+        }
         let current = self.current.get(&workload).copied().filter(|id| !self.groups[id].is_full());
         let id = current.unwrap_or_else(|| self.add_group(workload));
         let operation = self.groups.get_mut(&id).expect("current groups exist").generate(&mut self.random);
         let stage = if matches!(operation.form, Form::Watch { .. }) { Stage::Watch } else { Stage::Execute };
         self.send(Pending { group: id, stage, operation }, client, now)
+    }
+
+    /// For the prefix of a group that has keys, of one whose first writes race with the change, or of a later one.
+    fn change_of_rule(&mut self, workload: Workload) -> CommandLine {
+        let id = match self.random.below(4) {
+            0 => self.current.get(&workload).copied().unwrap_or(0),
+            1 => self.add_group(workload),
+            _ => self.groups_made + 1 + self.random.below(2),
+        };
+        let prefix = group_name(workload, id);
+        line(&if self.random.chance(0.8) {
+            format!("PLACEMENT SET {prefix}: 0")
+        } else {
+            format!("PLACEMENT DEL {prefix}:")
+        })
+    }
+
+    fn after_change_of_rule(&mut self, reply: &Value) {
+        let text = show(reply);
+        self.figures.rule_changes += u64::from(!reply.is_error());
+        if reply.is_error()
+            && request::cluster_error(reply).is_none()
+            && !RULE_REFUSALS.iter().any(|it| text.contains(it))
+            && self.unexpected.len() < UNEXPECTED_MAX
+        {
+            self.unexpected.push(Violation::new(
+                Anomaly::UnexpectedReply,
+                &format!("PLACEMENT: {text}"),
+                &[],
+            ));
+        }
     }
 
     /// Like [`Workloads::begin`], for the cache-aside workload.
@@ -83,6 +132,10 @@ impl Workloads {
     /// # Panics
     /// If the client has no operation in flight.
     pub fn receive(&mut self, client: usize, replies: &[Value], now: Mono) -> Option<Vec<CommandLine>> {
+        if self.changing_rules.remove(&client) {
+            self.after_change_of_rule(&replies[0]);
+            return None;
+        }
         if self.cache_aside.awaits(client) {
             let checked = self.cache_aside.receive(client, now, replies, &mut self.figures.cache);
             self.unexpected.extend(checked.err().filter(|_| self.unexpected.len() < UNEXPECTED_MAX));
@@ -106,6 +159,7 @@ impl Workloads {
     /// The client's connection broke or timed out. Does nothing if it has no operation in flight.
     pub fn abandon(&mut self, client: usize, now: Mono) {
         self.cache_aside.abandon(client);
+        self.changing_rules.remove(&client);
         let Some(mut pending) = self.pending.remove(&client) else { return };
         pending.operation.ended = now;
         pending.operation.outcome = match pending.stage {
@@ -176,7 +230,7 @@ impl Workloads {
     fn add_group(&mut self, workload: Workload) -> u64 {
         self.groups_made += 1;
         let id = self.groups_made;
-        let name = format!("{workload:?}{id}").to_lowercase();
+        let name = group_name(workload, id);
         let name = if self.random.chance(self.one_slot_share) { format!("{{{name}}}") } else { name };
         self.groups.insert(id, KeyGroup::new(workload, name, &mut self.random));
         self.current.insert(workload, id);

@@ -101,7 +101,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             rounds,
             registers: Registers::tagged("nemesis", WRITERS * REGISTERS_PER_WRITER, Vec::new(), BATCH),
             contenders: Contenders::new("contested"),
-            multi_key: MultiKey::new(seed),
+            multi_key: MultiKey::new(seed, &options),
             documents: DocumentClients::new(seed, &options),
             operations_per_round: if is_counted { operations.div_ceil(counted_rounds) } else { 1 },
         };

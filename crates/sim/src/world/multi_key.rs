@@ -76,7 +76,7 @@ impl MultiKeyClients {
             sessions: (0..CLIENTS + setup.documents.map_or(0, |_| DOCUMENT_CLIENTS))
                 .map(|_| Session::default())
                 .collect(),
-            workloads: Workloads::new(!setup.seed, setup.one_slot_share),
+            workloads: Workloads::new(!setup.seed, setup.one_slot_share, setup.changes_prefix_rules),
             workload: Workload::Generic,
             runs_timed: false,
             runs_documents: false,
@@ -208,11 +208,18 @@ impl World {
             let (place, key, bytes) = connection.take_outgoing();
             let is_request = !bytes.is_empty();
             self.deliver(place, key, bytes);
-            if is_request && std::mem::take(&mut self.kills_next) {
-                self.kill(place.node);
-                if self.machines[place.node].process.is_none() {
-                    self.note_struck(super::faults::Fault::KillShort);
-                }
+            if is_request {
+                self.kill_if_next(place.node);
+            }
+        }
+    }
+
+    /// A node has just taken a transaction, and is killed if that fault is waiting for one.
+    pub(super) fn kill_if_next(&mut self, node: usize) {
+        if std::mem::take(&mut self.kills_next) {
+            self.kill(node);
+            if self.machines[node].process.is_none() {
+                self.note_struck(super::faults::Fault::KillShort);
             }
         }
     }

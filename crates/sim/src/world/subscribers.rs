@@ -135,6 +135,7 @@ impl World {
         publisher.transactions_left -= 1;
         (publisher.awaited, publisher.sent_at) = (pipeline.len(), self.now);
         self.deliver(place, key, encoded(&pipeline));
+        self.kill_if_next(place.node);
     }
 
     /// Bytes have come back on a connection, perhaps of one of these clients, and it may have been closed.

@@ -51,10 +51,10 @@ pub(super) struct MultiKey {
 }
 
 impl MultiKey {
-    pub(super) fn new(seed: u64) -> MultiKey {
+    pub(super) fn new(seed: u64, options: &workload::Options) -> MultiKey {
         MultiKey {
             start: Instant::now(),
-            workloads: Mutex::new(Workloads::new(seed, ONE_SLOT_SHARE)),
+            workloads: Mutex::new(Workloads::new(seed, ONE_SLOT_SHARE, options.has("prefix-rules"))),
             running: RwLock::default(),
             findings: Mutex::default(),
         }
