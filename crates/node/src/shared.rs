@@ -14,6 +14,7 @@ pub(crate) mod senders;
 
 pub(crate) mod local_node;
 pub(crate) mod message_queue;
+pub(crate) mod movers;
 pub(crate) mod notifications;
 pub(crate) mod pipe;
 mod read_leases;
@@ -105,6 +106,7 @@ pub struct Shared {
     pub(crate) read_leases: read_leases::ReadLeases,
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
+    pub(crate) movers: movers::Movers,
     pub(crate) users: Arc<UserState>,
     pub(crate) libraries: LibraryState,
     pub(crate) store_progress: stores::StoreProgress,
@@ -175,6 +177,7 @@ impl Shared {
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
             libraries: LibraryState::new(workers),
+            movers: movers::Movers::default(),
             store_progress: stores::StoreProgress::new(workers),
             listeners: Listeners::new(workers),
             scripts: ScriptCache::new(workers),

@@ -426,6 +426,7 @@ impl Worker {
         self.sender().send_missed_channels();
         self.sender().time_out_renames();
         self.sender().send_subscriptions();
+        route::blocking::movers::maintain_movers(self);
         if is_surveying || self.timers.needs_sweep {
             let is_thorough = self.env.now >= self.timers.sweep_all_at;
             if is_thorough {

@@ -21,7 +21,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use self::queue::{Queue, Reservation, SWEEPS_MAX, View};
+use self::queue::{Queue, Reservation, View};
 use crate::base::{Owner, ReplyTo, SlabId, TransactionId, Wake};
 use crate::partition::State;
 use crate::partition::running_invalidations::Target;
@@ -36,6 +36,8 @@ use stdx::{Mono, Wall};
 
 /// A queue that has served no client for this long has met a fault.
 const MOVING_MS: u64 = 1_000;
+/// About 30 s. A chain ends with its mover's cancel or link, so this only keeps a fault from holding a reply for ever.
+const CHAIN_SWEEPS_MAX: u16 = 600;
 
 /// Database and hash of a key.
 pub(crate) type Place = (u8, u64);
@@ -60,7 +62,7 @@ struct Chain {
     writer: ReplyTo,
     /// The await of the first mover.
     mover: ReplyTo,
-    sweeps: u8,
+    sweeps: u16,
 }
 
 /// What all requests of one blocking command have in common at a primary.
@@ -387,7 +389,9 @@ impl State {
         now: Wall,
         woken: &mut Vec<Wake>,
     ) {
-        let is_lost = |it: &Client| (it.reply_to.worker, it.reply_to.owner) == (worker, Owner::Link(link));
+        let is_on_link = |it: ReplyTo| (it.worker, it.owner) == (worker, Owner::Link(link));
+        self.blocked.end_chains(|chain| is_on_link(chain.mover), woken);
+        let is_lost = |it: &Client| is_on_link(it.reply_to);
         for place in self.blocked.places(|_| true) {
             self.blocked.change(place, |queue| queue.remove_all(is_lost, woken));
             self.wake_blocked_on(place, now, woken);
@@ -398,7 +402,7 @@ impl State {
     /// that only a write can wake. Returns whether the next sweep has work too.
     pub(crate) fn sweep_blocked(&mut self, now: Wall, is_thorough: bool, woken: &mut Vec<Wake>) -> bool {
         self.blocked.chains.iter_mut().for_each(|chain| chain.sweeps += 1);
-        self.blocked.end_chains(|chain| chain.sweeps > SWEEPS_MAX, woken);
+        self.blocked.end_chains(|chain| chain.sweeps > CHAIN_SWEEPS_MAX, woken);
         self.blocked.attempts.retain(|(id, ..)| self.branches.has(*id));
         let places = self.blocked.places(|queue| is_thorough || queue.needs_sweep());
         for place in places.iter().copied() {

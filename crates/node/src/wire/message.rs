@@ -47,6 +47,7 @@ pub(super) mod code {
     pub(super) const CLAIM: u8 = 37;
     pub(super) const TAG_SEARCH: u8 = 38;
     pub(super) const PULL: u8 = 39;
+    pub(super) const MOVERS: u8 = 40;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.
@@ -119,6 +120,8 @@ pub(crate) enum Notice {
     /// From level 8: the receiver has spent this time on a command in the sender's transaction. If `is_whole`,
     /// the command counts as executed there.
     Executed { command: String, nanos: u64, is_whole: bool },
+    /// From level 9: further [buckets](crate::shared::movers) of the sending worker's blocked movers, or all.
+    Movers { buckets: Vec<u16>, are_all: bool },
 }
 
 /// One of the two events of the rename that has this id.

@@ -15,7 +15,7 @@ use crate::worker::request::Routes;
 use commands::table::Blocking;
 use commands::{Args, Command};
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BTreeSet, BinaryHeap, HashMap, HashSet};
 use stdx::{Mono, NodeId};
 
 /// Up to this many timeout entries are kept without pruning those of answered commands.
@@ -158,6 +158,9 @@ pub(crate) struct BlockedCommands {
     pub(crate) by_connection: HashMap<SlabId, SlabId>,
     /// The clients that have begun an attempt on several keys after a poll, each with the round of that.
     pub(crate) attempts: Vec<(SlabId, u64)>,
+    /// The [movers](crate::shared::movers) that were announced, some of which may have ended, and their buckets.
+    pub(crate) movers: HashSet<SlabId>,
+    pub(crate) mover_buckets: BTreeSet<u16>,
     /// Blocked clients to retry soon, each with its time.
     retries: Vec<(Mono, ReplyTo)>,
     last_since: u64,

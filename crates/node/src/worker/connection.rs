@@ -121,6 +121,8 @@ pub(crate) struct Connection {
     /// Where those requests went; see [`Connection::pending`].
     pub(crate) sent: Pending,
     pub(crate) grouping: Grouping,
+    /// An unanswered command may wake a [mover](crate::shared::movers).
+    pub(crate) may_wake_mover: bool,
     /// Until when `grouping` stays off.
     pub(crate) ungrouped_until: Mono,
     /// Map version under which those were routed.
@@ -210,6 +212,7 @@ impl Connection {
             in_flight: 0,
             sent: Pending::default(),
             grouping: Grouping::Off,
+            may_wake_mover: false,
             ungrouped_until: Mono(0),
             in_flight_version: 0,
             gated: 0,

@@ -13,7 +13,7 @@ use store::{Group, Partition, Stream, ValueRef};
 /// Most exclusive reservations of a key. Their attempts wait for each other when they arrive out of order.
 const EXCLUSIVE_MAX: usize = 32;
 /// Sweeps that a reservation outlasts. The client's node may have failed.
-pub(super) const SWEEPS_MAX: u8 = 4;
+const SWEEPS_MAX: u8 = 4;
 /// How often pushes behind the reserved elements are held between two sweeps; further ones run at once.
 /// Otherwise the producers of a queue with idle consumers would get one push per round trip.
 const HELD_PUSHES_MAX: u32 = 16;

@@ -103,6 +103,11 @@ fn decode_notice(code: u8, arguments: &[&[u8]]) -> Option<Notice> {
         (code::EXECUTED, [command, nanos, [is_whole @ (0 | 1)]]) => {
             Notice::Executed { command: text_of(command)?, nanos: u64_of(nanos)?, is_whole: *is_whole == 1 }
         }
+        (code::MOVERS, [[are_all @ (0 | 1)], buckets]) => {
+            let (buckets, []) = buckets.as_chunks() else { return None };
+            let buckets = buckets.iter().copied().map(u16::from_le_bytes).collect();
+            Notice::Movers { buckets, are_all: *are_all == 1 }
+        }
         (code::RENAME, [[is_to @ (0 | 1), id @ ..], [db], key]) => {
             let mark = if *is_to == 1 { RenameMark::To } else { RenameMark::From };
             Notice::Rename { mark: mark(u64_of(id)?), db: *db, key: key.to_vec() }

@@ -139,6 +139,11 @@ impl Notice {
                 tail.push(&[u8::from(*is_whole)]);
                 code::EXECUTED
             }
+            Notice::Movers { buckets, are_all } => {
+                tail.push(&[u8::from(*are_all)]);
+                tail.push(&Vec::from_iter(buckets.iter().flat_map(|it| it.to_le_bytes())));
+                code::MOVERS
+            }
         }
     }
 }

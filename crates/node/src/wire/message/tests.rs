@@ -149,6 +149,7 @@ fn notices_keep_their_bytes() {
         client: "id=1".into(),
     };
     check(Notice::Denial(denial), 16, &[b"key", b"k", b"u", b"id=1"]);
+    check(Notice::Movers { buckets: vec![5, 4_096], are_all: true }, 40, &[&[1], &[5, 0, 0, 16]]);
     let mut channels = Channels::default();
     channels.add(Some(b"c"));
     check(Notice::Missed { incarnation: 5, channels: channels.clone() }, 27, &[FIVE, b"c"]);

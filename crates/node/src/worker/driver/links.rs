@@ -196,8 +196,9 @@ impl Worker {
     /// Handles a closed link: its unanswered requests fail or are retried.
     pub fn link_closed(&mut self, link_id: SlabId) {
         self.env.now = self.env.node.clock.mono();
-        let Some(link) = self.peers.links.remove(link_id) else { return };
+        let Some(mut link) = self.peers.links.remove(link_id) else { return };
         self.env.note_work();
+        self.env.shared.movers.update(&mut link.mover_buckets, &[], true);
         self.env.shared.listeners.listen(&self.env.node, listener(&self.env, Some(link_id)), false);
         self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
         follow_subscribers(&self.env.shared);

@@ -26,6 +26,7 @@ use crate::worker::parse::prefetch::prefetched_locations;
 use crate::worker::parse::{Argv, ParsedBatch, Tail, parse_input};
 use crate::worker::queues::Queues;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
+use crate::worker::route::blocking::movers::steps_before_moves;
 use crate::worker::route::invalidate::merged;
 use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
@@ -84,7 +85,7 @@ impl Worker {
             };
             at = client_range.at;
             let complete =
-                run_steps(self, conn_id, &mut connection, &batch, &input, client_range.steps, &mut at);
+                run_unless_held(self, conn_id, &mut connection, &batch, &input, client_range.steps, &mut at);
             connection.took(at - client_range.at);
             if !complete {
                 // What was parsed and not run is parsed again when its turn comes.
@@ -178,6 +179,32 @@ fn answer_rejected(env: &Env, connection: &mut Connection, args: Args<'_>, mut e
     let mode = connection.session.reply_mode;
     answer_error(env, connection, &error, mode);
     Next::Continue
+}
+
+/// Like [`run_steps`], but stops before a command that has to see the move of a client which an earlier one wakes.
+#[inline(always)]
+fn run_unless_held(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    batch: &ParsedBatch,
+    input: &[u8],
+    steps: Range<usize>,
+    at: &mut usize,
+) -> bool {
+    let has_movers = worker.env.shared.movers.any();
+    let end = if has_movers {
+        steps_before_moves(&worker.env, connection, batch, input, steps.clone())
+    } else {
+        steps.end
+    };
+    let is_complete = run_steps(worker, conn_id, connection, batch, input, steps.start..end, at);
+    if is_complete && end < steps.end {
+        connection.stalled = true;
+        worker.queues.ready.extend(connection.is_direct().then_some(conn_id));
+        return false;
+    }
+    is_complete
 }
 
 /// Runs commands that were parsed ahead; false if it stopped early. Advances `at` past those that ran.

@@ -37,6 +37,7 @@ impl LocalRunner<'_> {
                     );
                 }
             }
+            Notice::Movers { .. } => unreachable!("its link takes it"),
             Notice::Rename { .. } if self.env.index != PUBLISHER => self.pass_to_publisher(notice.clone()),
             Notice::Rename { mark, db, key } => {
                 self.notify.renames.mark(

@@ -77,6 +77,9 @@ pub(crate) struct Link {
     pub(crate) is_monitored: bool,
     /// Whether this worker's subscriptions have been sent on it, so that their changes must follow.
     pub(crate) has_subscriptions: bool,
+    /// The same for its [movers](crate::shared::movers), and the buckets of those at the other end.
+    pub(crate) has_told_movers: bool,
+    pub(crate) mover_buckets: std::collections::BTreeSet<u16>,
     /// For requests that this node runs as transactions: up to when their time is accounted for.
     pub(crate) reported_until: HashMap<u64, Mono>,
     /// A ping is unanswered.
@@ -109,6 +112,8 @@ impl Link {
 
             is_monitored: false,
             has_subscriptions: false,
+            has_told_movers: false,
+            mover_buckets: std::collections::BTreeSet::new(),
             reported_until: HashMap::new(),
             is_probed: false,
             told_cut: 0,

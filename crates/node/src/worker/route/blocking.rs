@@ -17,6 +17,7 @@
 //! A pop from the keys of several primaries first polls them ([`poll`]), which mostly saves it the transaction.
 //! So does a woken pop from several partitions, and a move between two before it waits and at its timeout.
 
+pub(crate) mod movers;
 mod poll;
 pub(crate) mod unblock;
 
@@ -224,7 +225,9 @@ fn begin_wait(worker: &mut Worker, key: SlabId) -> Option<ReplyTo> {
     }
     blocked.round += 1;
     blocked.state = State::Awaiting;
-    Some(worker.env.reply_to(Owner::Blocked(key), blocked.round))
+    let reply_to = worker.env.reply_to(Owner::Blocked(key), blocked.round);
+    movers::announce(worker, key);
+    Some(reply_to)
 }
 
 /// Queues the client at one primary; `None` if that is not possible now, or it may find data.

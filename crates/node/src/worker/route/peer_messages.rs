@@ -2,7 +2,7 @@
 
 use crate::base::{ReplyTo, SlabId};
 use crate::partition::Refusal;
-use crate::wire::{Message, Route, Status};
+use crate::wire::{Message, Notice, Route, Status};
 use crate::worker::Worker;
 use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::request::Outcome;
@@ -69,6 +69,11 @@ pub(super) fn try_message(
         }
         Message::Correlation(correlation) => {
             log(correlation);
+            Ok(Outcome::Ready)
+        }
+        Message::Notice(Notice::Movers { buckets, are_all }) => {
+            let counted = worker.peers.link_mut(link_id).map(|link| &mut link.mover_buckets);
+            counted.into_iter().for_each(|it| worker.env.shared.movers.update(it, buckets, *are_all));
             Ok(Outcome::Ready)
         }
         Message::Notice(notice) => {

@@ -167,6 +167,75 @@ fn a_push_is_answered_after_a_whole_chain_of_moves() {
     assert!(fails_with("answer-a-push-before-its-last-move", test));
 }
 
+/// Movers between the lists of changing nodes, from the first to the last.
+fn chain_of_movers(cluster: &mut Cluster, moves: usize) -> [String; 2] {
+    let lists = Vec::from_iter((0..=moves).map(|at| cluster.key_on(at % 3, &format!("list{at}-"))));
+    for (at, pair) in lists.windows(2).enumerate() {
+        send(cluster, (at + 2) % 3, &[format!("BLMOVE {} {} LEFT LEFT 0", pair[0], pair[1])]);
+    }
+    cluster.run(Duration::from_millis(100));
+    [lists[0].clone(), lists[moves].clone()]
+}
+
+#[test]
+fn a_push_waits_for_a_chain_however_long_it_moves() {
+    let mut cluster = Apart::far().cluster;
+    let [first, last] = chain_of_movers(&mut cluster, 20);
+    let (client, pushed_at) = (cluster.connect(0), cluster.now());
+    cluster.check(client, &format!("RPUSH {first} v"), "(1)");
+    assert!(cluster.now().since(pushed_at) > Duration::from_millis(500));
+    cluster.check(client, &format!("LLEN {last}"), "(1)");
+}
+
+#[test]
+fn a_push_stops_waiting_for_a_chain_whose_node_is_gone() {
+    let mut cluster = Apart::far().cluster;
+    let [first, _] = chain_of_movers(&mut cluster, 20);
+    let client = send(&mut cluster, 0, &[format!("RPUSH {first} v")]);
+    cluster.run(Duration::from_millis(200));
+    let failed_at = cluster.now();
+    cluster.restart(2);
+    assert_eq!(super::pipelines::replies(&mut cluster, client, 1), ["(1)"]);
+    assert!(cluster.now().since(failed_at) < Duration::from_millis(500));
+}
+
+#[test]
+fn commands_behind_a_push_see_what_it_has_moved() {
+    stdx::planted::guards_against(&["overtake-a-move"], || {
+        let pushes: [&[&str]; 4] = [
+            &["RPUSH $ v"],
+            &["MULTI", "RPUSH $ v", "EXEC"],
+            &["EVAL redis.call('RPUSH',KEYS[1],'v') 1 $"],
+            &["RPUSH a v", "RPUSH b v", "RPUSH c v", "RPUSH d v", "RPUSH e v", "RPUSH $ v", "RPUSH f v"],
+        ];
+        for (seed, nodes) in (0..24).map(|seed| (seed, if seed < 20 { 3 } else { 1 })) {
+            let mut cluster = near(Setup { seed: seed as u64, nodes, ..Setup::default() });
+            let [first, last] = if nodes > 1 {
+                chain_of_movers(&mut cluster, 1 + seed % 3)
+            } else {
+                send(&mut cluster, 0, &["BRPOPLPUSH from to 0".to_owned()]);
+                cluster.run(Duration::from_millis(10));
+                ["from", "to"].map(str::to_owned)
+            };
+            let mut lines = Vec::from_iter(pushes[seed % 4].iter().map(|it| it.replace('$', &first)));
+            lines.push(format!("LLEN {last}"));
+            let client = send(&mut cluster, seed / 4 % nodes, &lines);
+            let replies = super::pipelines::replies(&mut cluster, client, lines.len());
+            assert_eq!(replies.last().unwrap(), "(1)", "seed {seed}");
+        }
+    });
+}
+
+#[test]
+fn a_mover_holds_up_no_pipeline_on_other_keys_and_none_once_it_has_ended() {
+    let mut apart = Apart::far();
+    let [first, last] = chain_of_movers(&mut apart.cluster, 1);
+    apart.within(5, &[repeated(50, &["RPUSH k# v", &format!("LLEN {last}")])]);
+    apart.within(9, &[vec![format!("RPUSH {first} v")]]);
+    apart.cluster.run(Duration::from_millis(150));
+    apart.within(5, &[repeated(50, &[&format!("RPUSH {first} v"), &format!("LLEN {last}")])]);
+}
+
 /// At this distance the list is locked during a sweep of the blocked clients.
 #[test]
 fn a_slow_transaction_is_answered_after_the_move_that_it_wakes() {
