@@ -6,6 +6,8 @@ const memory = (used, max) => ({ memory_bytes: MB, memory_used_bytes: used * MB,
 const requests = (p99, phases_us, delays_us) => ({ latency_us: { p50: 1, p99: 41 }, requests: { latency_us: { p50: 1, p99 }, phases_us, delays_us, round_trips_us: {} } });
 
 const rates = (errors_per_second, evictions_per_second) => ({ requests: { ...requests(1, {}, {}).requests, errors_per_second, evictions_per_second } });
+const avoidable = (avoidable_rounds) => ({ requests: { ...requests(1, {}, {}).requests, avoidable_rounds } });
+const RULE = 'PLACEMENT SET "<b>q:" 1';
 
 /** @type {[name: string, nodes: object[], texts: Record<string, string>, second?: string][]} */
 export const CASES = [
@@ -18,6 +20,7 @@ export const CASES = [
   ["one node has no limit", [memory(30, 100), memory(90, 0)], { "memory-note": "no limit on 1 of 2 nodes" }],
   ["no node has a limit", [memory(30, 0), memory(90, 0)], { "memory-note": "no limit" }],
   ["latency includes waits", [requests(150000, { replica: 300 }, { b: 300 }), requests(9, { execution: 100 }, {})], { p99: "150 ms", "phase-replica": "75.0 %", delays: "Delayed by 20 ms or more at b." }],
+  ["the costliest prefix is named as text", [avoidable({ [RULE]: 32, other: 48 }), avoidable({ [RULE]: 32 })], { placement: `Keys that are used together cost 64 rounds between nodes a second. While no key has their prefix, run: ${RULE}` }],
   ["errors and evictions add up", [rates(0.4, 30), rates(0, 12)], { errors: "1 errors/s", evictions: "42 evictions/s" }],
   ["a node is down", [rates(0, 0), {}], { banner: "b is down. All keys are served.", "connection-text": "Degraded" }, "down"],
   ["an older node reports execution only", [{ latency_us: { p50: 1, p99: 2000 } }, requests(9, {}, {})], { p99: "2.00 ms", "phase-disk": "\u2013" }],

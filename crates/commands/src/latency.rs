@@ -4,7 +4,7 @@ mod graph;
 mod requests;
 
 pub use self::requests::{
-    Breakdown, DELAY_MIN, Delay, Distribution, Phase, PhaseNanos, RequestsInfo, Spikes,
+    Breakdown, DELAY_MIN, Delay, Distribution, Phase, PhaseNanos, PrefixCost, RequestsInfo, Spikes,
 };
 
 use crate::host::LatencyEvent;

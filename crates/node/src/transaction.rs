@@ -46,6 +46,7 @@
 //! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits:
 //! their subscribers are disconnected instead (`worker::peer::messages_at_risk`).
 
+pub(crate) mod common_prefix;
 mod coordinator;
 pub(crate) mod id;
 pub(crate) mod locks;

@@ -1,6 +1,7 @@
 //! The latency of requests, from arrival to reply, and its part of `LATENCY DOCTOR`.
 
 use std::time::Duration;
+use stdx::prefix_rules::PrefixRule;
 
 /// A wait of at least this long is a [`Delay`].
 pub const DELAY_MIN: Duration = Duration::from_millis(20);
@@ -92,6 +93,22 @@ pub struct Spikes {
     pub age: Duration,
 }
 
+/// The rounds between nodes that scripts and `MULTI`s have taken for lack of a prefix rule.
+#[derive(Clone, Debug)]
+pub struct PrefixCost {
+    /// The rule that would keep their keys together.
+    pub rule: PrefixRule,
+    /// Estimated from samples.
+    pub rounds: u64,
+}
+
+impl PrefixCost {
+    /// The command that sets the rule, as `redis-cli` takes it.
+    pub fn command(&self) -> String {
+        format!("PLACEMENT SET \"{}\" {}", self.rule.prefix.as_bytes().escape_ascii(), self.rule.parts)
+    }
+}
+
 /// `# Requests` of INFO.
 #[derive(Clone, Debug, Default)]
 pub struct RequestsInfo {
@@ -105,6 +122,8 @@ pub struct RequestsInfo {
     pub round_trips: Vec<(String, Distribution)>,
     /// The greatest total first.
     pub delays: Vec<Delay>,
+    /// The most rounds first.
+    pub prefixes: Vec<PrefixCost>,
     /// The times that a worker of this node served nothing.
     pub stalls: Spikes,
 }
@@ -125,6 +144,15 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
         text += &format!(
             "No request waited {}ms or more for a node, a lock or a disk.\n\n",
             DELAY_MIN.as_millis()
+        );
+    }
+    if let Some(cost) = requests.prefixes.first() {
+        text += &format!(
+            "Scripts and MULTIs on keys that begin with \"{}\" took about {} between nodes, the most of any prefix. \
+             To keep the keys that they use together on one node, run this while no key has the prefix:\n\n{}\n\n",
+            cost.rule.prefix.as_bytes().escape_ascii(),
+            counted(cost.rounds, "round"),
+            cost.command()
         );
     }
     if requests.stalls.count > 0 {

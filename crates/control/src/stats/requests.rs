@@ -22,6 +22,9 @@ pub struct RequestStats {
     pub phases_us: BTreeMap<String, u64>,
     /// Microseconds of their long waits, by the node that caused them.
     pub delays_us: BTreeMap<String, u64>,
+    /// Rounds of its transactions that a prefix rule would have saved, by the command that sets the rule.
+    #[serde(default)]
+    pub avoidable_rounds: BTreeMap<String, u64>,
     /// The longest round trip to each peer that was probed, in microseconds.
     pub round_trips_us: BTreeMap<String, f64>,
 }
@@ -40,7 +43,12 @@ pub(super) fn difference(before: &RequestsInfo, now: &RequestsInfo, elapsed: Dur
         let (_, earlier) = before.round_trips.iter().find(|(name, _)| name == peer)?;
         (trips.count != earlier.count).then(|| (peer.clone(), percentiles_between(earlier, trips).p99))
     });
+    let avoidable_rounds = now.prefixes.iter().map(|cost| {
+        let earlier = before.prefixes.iter().find(|it| it.rule == cost.rule);
+        (cost.command(), super::grown(earlier.map_or(0, |it| it.rounds), cost.rounds))
+    });
     RequestStats {
+        avoidable_rounds: avoidable_rounds.filter(|(_, rounds)| *rounds > 0).collect(),
         executed_per_second: super::grown(before.executed, now.executed) as f64 / elapsed.as_secs_f64(),
         latency_us: percentiles_between(&before.latency, &now.latency),
         phases_us: phases

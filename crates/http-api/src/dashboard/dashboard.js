@@ -83,6 +83,15 @@
     const names = new Set(Object.values(state.nodes).flatMap((node) => Object.keys(node.requests ? node.requests.delays_us : {})));
     const slow = [...names].sort((a, b) => delay(b) - delay(a));
     $('delays').textContent = slow.length ? 'Delayed by 20 ms or more at ' + slow.join(', ') + '.' : 'No node delays requests.';
+    placement();
+  }
+  // The prefix rule that would have saved the most rounds.
+  function placement() {
+    const tables = Object.values(state.nodes).map((node) => (node.requests && node.requests.avoidable_rounds) || {});
+    const rounds = (command) => total(tables.map((table) => table[command] || 0));
+    const [command] = tables.flatMap(Object.keys).sort((a, b) => rounds(b) - rounds(a));
+    $('placement').textContent = command ? 'Keys that are used together cost ' + count(rounds(command)) +
+      ' rounds between nodes a second. While no key has their prefix, run: ' + command : '';
   }
   function figures() {
     const nodes = Object.values(state.nodes);

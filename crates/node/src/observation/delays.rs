@@ -1,18 +1,23 @@
-//! Which nodes have delayed requests, and the round trip to each peer.
+//! Which nodes have delayed requests, which prefixes have cost rounds, and the round trip to each peer.
 
 use crate::base::Cause;
 use crate::observation::base::stats::{AllStats, BUCKETS, Counter, bucket_of, distribution};
 use cluster::ClusterMap;
-use commands::latency::{Delay, RequestsInfo, Spikes};
+use commands::latency::{Delay, PrefixCost, RequestsInfo, Spikes};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use stdx::prefix_rules::PrefixRule;
 use stdx::{Mono, NodeId};
+
+/// Most prefixes that are counted.
+const PREFIXES_MAX: usize = 32;
 
 /// The evidence of `LATENCY DOCTOR`. It has an entry for each member and phase at most.
 #[derive(Default)]
 pub(crate) struct Delays {
     by_cause: BTreeMap<Cause, Series>,
+    by_prefix: Vec<PrefixCost>,
     stalls: Series,
     round_trips: BTreeMap<NodeId, RoundTrips>,
 }
@@ -60,6 +65,17 @@ impl Delays {
         trips.nanos += nanos;
     }
 
+    /// Notes rounds that this rule would have saved. A new rule takes the place of the one with the fewest.
+    pub(crate) fn add_rounds(&mut self, rule: PrefixRule, rounds: u64) {
+        if let Some(known) = self.by_prefix.iter_mut().find(|it| it.rule == rule) {
+            known.rounds += rounds;
+        } else {
+            self.by_prefix.truncate(PREFIXES_MAX - 1);
+            self.by_prefix.push(PrefixCost { rule, rounds });
+        }
+        self.by_prefix.sort_by_key(|it| Reverse(it.rounds));
+    }
+
     pub(crate) fn clear(&mut self) {
         *self = Delays::default();
     }
@@ -84,6 +100,9 @@ impl Delays {
         let round_trips = self.round_trips.iter().filter_map(|(node, trips)| {
             Some((map.member(*node)?.name.clone(), distribution(&trips.buckets, trips.nanos)))
         });
+        let rules = map.stores().prefix_rules();
+        let is_missing =
+            |it: &&PrefixCost| rules.parts_of(&it.rule.prefix).is_none_or(|parts| parts > it.rule.parts);
         let totals = stats.latencies();
         RequestsInfo {
             executed: stats.total(Counter::Executed),
@@ -91,6 +110,7 @@ impl Delays {
             phase_nanos: totals.phase_nanos,
             round_trips: round_trips.collect(),
             delays,
+            prefixes: self.by_prefix.iter().filter(is_missing).cloned().collect(),
             stalls: self.stalls.as_of(now),
         }
     }

@@ -3,6 +3,7 @@
 //! Operations are collected until a result is needed. So a request whose parts do not depend on each other
 //! takes one round, which ends with the prepare. With [`Speculation`] they wait in its log until they are flushed.
 
+use super::common_prefix::CommonPrefix;
 use super::message::{Action, End, Header, Kind, encode_partitions};
 use super::plan::EmptyParts;
 use super::speculation::{Need, Outgoing, Planned, Purpose, Speculation};
@@ -85,6 +86,8 @@ pub(crate) struct Rounds {
     /// A command has found no room for a value. The attempt is refused as a whole, since `OOM` says that nothing was written.
     pub(crate) lacks_room: bool,
     pub(crate) speculation: Option<Box<Speculation>>,
+    /// That of its first request, if the attempt is a sample.
+    pub(crate) common_prefix: Option<Box<CommonPrefix>>,
     id: TransactionId,
     queued_bytes: usize,
 }

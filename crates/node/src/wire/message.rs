@@ -48,6 +48,7 @@ pub(super) mod code {
     pub(super) const TAG_SEARCH: u8 = 38;
     pub(super) const PULL: u8 = 39;
     pub(super) const MOVERS: u8 = 40;
+    pub(super) const AVOIDABLE_ROUNDS: u8 = 41;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.
@@ -120,6 +121,8 @@ pub(crate) enum Notice {
     /// From level 8: the receiver has spent this time on a command in the sender's transaction. If `is_whole`,
     /// the command counts as executed there.
     Executed { command: String, nanos: u64, is_whole: bool },
+    /// From level 9: this rule would have saved so many rounds of a request that the receiver has forwarded.
+    AvoidableRounds { rule: stdx::prefix_rules::PrefixRule, rounds: u64 },
     /// From level 9: further [buckets](crate::shared::movers) of the sending worker's blocked movers, or all.
     Movers { buckets: Vec<u16>, are_all: bool },
 }

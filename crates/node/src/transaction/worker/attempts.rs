@@ -1,7 +1,7 @@
 //! Drives a transaction through its attempts: carries out what the [`Coordinator`] decides, and retries or fails.
 
 use super::forwarded::{is_given_up, needs_completions, push_completions};
-use super::observation::count_call;
+use super::observation::{count_call, sample_prefix};
 use super::sending::next_heartbeat;
 use crate::base::errors::CANNOT_PERSIST;
 use crate::base::{
@@ -358,6 +358,7 @@ impl TransactionRunner<'_> {
             self.send_commit(group, Vec::new());
         }
         self.release_held(group);
+        self.count_prefix(group);
         let first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             self.count_where_it_ran(member);
@@ -546,6 +547,7 @@ impl Transactions {
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
             ..Attempt::default()
         };
+        sample_prefix(group);
         if env.node.serving.is_cut_off() {
             return Turn::Fail(NO_QUORUM.to_vec());
         }

@@ -246,6 +246,11 @@ pub(super) fn planner<'a>(
     args: Args<'a>,
     context: Context,
 ) -> Planner<'a> {
+    if let Some(common) = rounds.common_prefix.as_mut().filter(|_| context.operation.member == 0) {
+        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
+            common.add(key, env.routing.layout().partition_of(context.operation.db, key));
+        }
+    }
     Planner {
         rounds,
         routing: &env.routing,

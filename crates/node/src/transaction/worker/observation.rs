@@ -8,8 +8,9 @@ use crate::observation::base::cause::Cause;
 use crate::observation::wire::calls::Calls;
 use crate::observation::worker::Note;
 use crate::observation::worker::peer::EXECUTION_NANOS_MIN;
+use crate::transaction::common_prefix::SAMPLE_PERIOD;
 use crate::transaction::timers::Spent;
-use crate::wire::{Message, Notice};
+use crate::wire::{Message, Notice, Scope};
 use crate::worker::env::Env;
 use cluster::FeatureLevel;
 use commands::{Args, Command};
@@ -39,6 +40,21 @@ impl TransactionRunner<'_> {
         if is_shared {
             let cause = Cause { node: Some(node), ..Cause::EXECUTION };
             self.queues.observer.note(member.reply_to, Note::Spent(nanos, cause));
+        }
+    }
+
+    /// Charges the rounds of a commit to the prefix rule that would have saved them, at the node of the client.
+    pub(super) fn count_prefix(&mut self, group: &Group) {
+        let sample = group.attempt.rounds.common_prefix.as_ref().filter(|_| self.env.routing.has_partners());
+        let Some(rule) = sample.and_then(|it| it.rule()) else { return };
+        let rounds = SAMPLE_PERIOD * u64::from(group.attempt.rounds.sent);
+        let Owner::Link(inbound) = self.fan_outs.root(group.members[0].reply_to).owner else {
+            return self.env.shared.telemetry.delays.lock().add_rounds(rule, rounds);
+        };
+        if let Some(link) = self.peers.link(inbound).and_then(|it| self.peers.link_to(it.peer.node))
+            && self.env.routing.map.feature_level() >= FeatureLevel::V0_3
+        {
+            self.sender().tell(link, Message::Notice(Notice::AvoidableRounds { rule, rounds }));
         }
     }
 
@@ -77,5 +93,13 @@ pub(super) fn count_call(
     calls.count(command, spent.nanos, reply);
     if env.limits.is_for_slow_log(spent.nanos) {
         calls.log(command, Args::new(&argv.iter().collect::<Vec<_>>()), spent.nanos, spent.node);
+    }
+}
+
+/// Decides whether the attempt that begins finds out what its keys have in common.
+pub(super) fn sample_prefix(group: &mut Group) {
+    let is_sample = stdx::hash::mix64(group.attempt.id.sequence).is_multiple_of(SAMPLE_PERIOD);
+    if is_sample && (group.members[0].scope == Scope::Multi || group.members[0].has_scripts()) {
+        group.attempt.rounds.common_prefix = Some(Box::default());
     }
 }

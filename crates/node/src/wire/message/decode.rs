@@ -103,6 +103,10 @@ fn decode_notice(code: u8, arguments: &[&[u8]]) -> Option<Notice> {
         (code::EXECUTED, [command, nanos, [is_whole @ (0 | 1)]]) => {
             Notice::Executed { command: text_of(command)?, nanos: u64_of(nanos)?, is_whole: *is_whole == 1 }
         }
+        (code::AVOIDABLE_ROUNDS, [prefix, [parts], rounds]) => {
+            let rule = stdx::prefix_rules::PrefixRule { prefix: text_of(prefix)?, parts: *parts };
+            Notice::AvoidableRounds { rule, rounds: u64_of(rounds)? }
+        }
         (code::MOVERS, [[are_all @ (0 | 1)], buckets]) => {
             let (buckets, []) = buckets.as_chunks() else { return None };
             let buckets = buckets.iter().copied().map(u16::from_le_bytes).collect();

@@ -139,6 +139,12 @@ impl Notice {
                 tail.push(&[u8::from(*is_whole)]);
                 code::EXECUTED
             }
+            Notice::AvoidableRounds { rule, rounds } => {
+                tail.push(rule.prefix.as_bytes());
+                tail.push(&[rule.parts]);
+                tail.push(&rounds.to_le_bytes());
+                code::AVOIDABLE_ROUNDS
+            }
             Notice::Movers { buckets, are_all } => {
                 tail.push(&[u8::from(*are_all)]);
                 tail.push(&Vec::from_iter(buckets.iter().flat_map(|it| it.to_le_bytes())));

@@ -149,6 +149,8 @@ fn notices_keep_their_bytes() {
         client: "id=1".into(),
     };
     check(Notice::Denial(denial), 16, &[b"key", b"k", b"u", b"id=1"]);
+    let rule = stdx::prefix_rules::PrefixRule { prefix: "q:".to_owned(), parts: 1 };
+    check(Notice::AvoidableRounds { rule, rounds: 5 }, 41, &[b"q:", &[1], FIVE]);
     check(Notice::Movers { buckets: vec![5, 4_096], are_all: true }, 40, &[&[1], &[5, 0, 0, 16]]);
     let mut channels = Channels::default();
     channels.add(Some(b"c"));

@@ -37,6 +37,9 @@ impl LocalRunner<'_> {
                     );
                 }
             }
+            Notice::AvoidableRounds { rule, rounds } => {
+                self.env.shared.telemetry.delays.lock().add_rounds(rule.clone(), *rounds);
+            }
             Notice::Movers { .. } => unreachable!("its link takes it"),
             Notice::Rename { .. } if self.env.index != PUBLISHER => self.pass_to_publisher(notice.clone()),
             Notice::Rename { mark, db, key } => {

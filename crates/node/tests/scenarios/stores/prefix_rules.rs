@@ -150,3 +150,21 @@ fn old_data_brings_back_no_key_in_a_partition_where_it_no_longer_belongs() {
         cluster.check(client, "DBSIZE", &reachable);
     });
 }
+
+#[test]
+fn the_doctor_names_the_prefix_that_costs_most_until_it_has_its_rule() {
+    let (mut cluster, [client, ..]) = cluster_with_clients(Setup::default());
+    for job in 0..200 {
+        let script = "redis.call('lpush',KEYS[1],redis.call('incr',ARGV[1]))";
+        cluster.check(client, &format!("EVAL {script} 1 a\"b:mail:wait a\"b:mail:{job}"), "nil");
+        converse(&mut cluster, client, &format!("MSET plain:{job} v plain:x v -> OK"));
+        if job % 8 == 0 {
+            let multi = "MULTI -> OK\n INCR few:a -> Q\n INCR few:b -> Q\n INCR few:c -> Q\n EXEC -> [";
+            converse(&mut cluster, client, multi);
+        }
+    }
+    let report = text(&cluster.call(client, "LATENCY DOCTOR"));
+    assert!(report.contains(r#"PLACEMENT SET "a\"b:" 1"#) && !report.contains("plain:"), "{report}");
+    converse(&mut cluster, client, "FLUSHALL -> OK\n PLACEMENT SET a\"b: 1 -> OK");
+    assert!(!text(&cluster.call(client, "LATENCY DOCTOR")).contains("b:"));
+}
