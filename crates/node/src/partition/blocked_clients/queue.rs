@@ -29,6 +29,8 @@ pub(super) struct Reservation {
     writer: Option<ReplyTo>,
     /// How many elements are left of those that were there at the client's last poll.
     polled_len: usize,
+    /// A mover has left the queue since it was made.
+    follows_move: bool,
 }
 
 /// The key as the clients would find it.
@@ -240,8 +242,14 @@ impl Queue {
     }
 
     fn reserve(&mut self, at: usize, mode: Mode, now: Wall) {
-        self.clients[at].reservation =
-            Some(Reservation { mode, made_at: now, sweeps: 0, writer: None, polled_len: 0 });
+        self.clients[at].reservation = Some(Reservation {
+            mode,
+            made_at: now,
+            sweeps: 0,
+            writer: None,
+            polled_len: 0,
+            follows_move: false,
+        });
         self.reserved += 1;
         self.exclusive += usize::from(mode == Mode::Exclusive);
     }
@@ -305,6 +313,10 @@ impl Queue {
     fn end_reservation(&mut self, client: &Client, woken: &mut Vec<Wake>) -> bool {
         woken.extend(client.waiting_writer());
         self.reserved -= usize::from(client.reservation.is_some());
+        if client.moves {
+            let others = self.clients.iter_mut().filter_map(|it| it.reservation.as_mut());
+            others.take(self.reserved).for_each(|it| it.follows_move = true);
+        }
         self.exclusive -= usize::from(client.is_exclusive());
         if client.is_exclusive() || self.reserved == 0 {
             self.wake_workers(woken);
@@ -395,9 +407,9 @@ impl Client {
     }
 
     /// Not if an older client has come late and taken all that its poll saw: by the time of the next push, a key
-    /// that it prefers may have had elements too.
+    /// that it prefers may have had elements too. Nor behind a mover, whose destination may be such a key.
     pub(super) fn may_claim(&self) -> bool {
-        self.reservation.is_some_and(|it| it.polled_len > 0)
+        self.reservation.is_some_and(|it| it.polled_len > 0 && !it.follows_move)
     }
 
     pub(super) fn is_exclusive(&self) -> bool {

@@ -183,3 +183,15 @@ fn a_claim_takes_no_element_that_came_after_its_poll() {
     it.leave(&taker(1));
     assert!(!it.state.blocked.is_reserved_for(it.place, taker(2).key));
 }
+
+#[test]
+fn a_poll_allows_no_claim_once_a_mover_has_gone_ahead() {
+    for moves in [false, true] {
+        let (ahead, behind) = (Client { moves, ..taker(1) }, taker(2));
+        let mut it = Fixture::new([ahead.clone(), behind.clone()]);
+        assert_eq!(it.put(&[b"a", b"b"]), [1, 2]);
+        assert_eq!(it.state.poll(it.place, b"key", &behind, NOW).0, crate::wire::poll::Finding::Reserved);
+        it.leave(&ahead);
+        assert_eq!(it.state.blocked.is_reserved_for(it.place, behind.key), !moves);
+    }
+}
