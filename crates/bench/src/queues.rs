@@ -16,22 +16,23 @@ use std::net::SocketAddr;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-const USAGE: &str = "usage: compare queues [--short] [--rounds N] [--binary PATH]";
+const USAGE: &str = "usage: compare queues [--short] [--rounds N] [--family FRAMEWORK] [--binary PATH]";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SCRIPT_SECONDS_MAX: &str = "60";
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 const WORKERS: u64 = 50;
-/// The workers' targets, as shares of their rate on Valkey.
-const SPREAD_RATIO_MIN: f64 = 0.5;
-const TOGETHER_RATIO_MIN: f64 = 0.8;
+/// The workers' target, as a share of their rate on Valkey.
+const RATIO_MIN: f64 = 0.8;
 const TOGETHER_DB: u64 = 1;
 
-/// Name, interpreter and script, from the repository's root; and the jobs of one run.
-const FRAMEWORKS: [(&str, &str, &str, u64); 4] = [
-    ("Sidekiq", "ruby", "tests/frameworks/sidekiq_rate.rb", 1_500),
-    ("RQ", ".tools/venv/bin/python", "tests/frameworks/rq_rate.py", 400),
-    ("BullMQ", "node", "tests/frameworks/bullmq_rate.mjs", 1_000),
-    ("Celery", ".tools/venv/bin/python", "tests/frameworks/celery_rate.py", 500),
+/// Name, interpreter and script, from the repository's root; the jobs of one run, and their kind.
+const FRAMEWORKS: [(&str, &str, &str, u64, Option<&str>); 6] = [
+    ("Sidekiq", "ruby", "tests/frameworks/sidekiq_rate.rb", 1_500, None),
+    ("RQ", ".tools/venv/bin/python", "tests/frameworks/rq_rate.py", 400, None),
+    ("BullMQ", "node", "tests/frameworks/bullmq_rate.mjs", 2_000, None),
+    ("BullMQ, flows", "node", "tests/frameworks/bullmq_rate.mjs", 2_000, Some("flows")),
+    ("BullMQ, delayed", "node", "tests/frameworks/bullmq_rate.mjs", 2_000, Some("delayed")),
+    ("Celery", ".tools/venv/bin/python", "tests/frameworks/celery_rate.py", 500, None),
 ];
 
 /// Measures every framework and prints the results.
@@ -56,7 +57,8 @@ fn measure(context: &Context) -> Result<Report> {
     let primary = primary_of_jobs(&cluster)?;
     let node = |index: usize| cluster.nodes[index % cluster.nodes.len()].address.resp;
     let mut report = Report::default();
-    for (name, interpreter, script, jobs) in FRAMEWORKS {
+    let is_chosen = |name: &str| context.families.is_empty() || context.families.iter().any(|it| it == name);
+    for (name, interpreter, script, jobs, kind) in FRAMEWORKS.into_iter().filter(|it| is_chosen(it.0)) {
         let jobs = context.operations(jobs, jobs / 20);
         let mut turns: [Vec<[f64; 2]>; 4] = Default::default();
         for round in 0..context.rounds(3, 1) as usize {
@@ -67,7 +69,7 @@ fn measure(context: &Context) -> Result<Report> {
                 (node(primary + 1 + round % 2), TOGETHER_DB),
             ];
             for (turns, (server, db)) in turns.iter_mut().zip(places) {
-                turns.push(rates(context, [interpreter, script], server, db, jobs)?);
+                turns.push(rates(context, [interpreter, script], server, db, jobs, kind)?);
             }
         }
         let medians = |phase: usize| {
@@ -78,9 +80,9 @@ fn measure(context: &Context) -> Result<Report> {
             report.note(format!("{name}, jobs/s {title}: Valkey {theirs:.0}, default database {spread:.0}, store's primary {direct:.0}, other node {forwarded:.0}"));
         }
         let [theirs, spread, direct, forwarded] = medians(1);
-        report.at_least(&format!("{name} in the default database"), spread / theirs, SPREAD_RATIO_MIN, "");
-        report.at_least(&format!("{name} at the store's primary"), direct / theirs, TOGETHER_RATIO_MIN, "");
-        report.at_least(&format!("{name} at another node"), forwarded / theirs, TOGETHER_RATIO_MIN, "");
+        report.at_least(&format!("{name} in the default database"), spread / theirs, RATIO_MIN, "");
+        report.at_least(&format!("{name} at the store's primary"), direct / theirs, RATIO_MIN, "");
+        report.at_least(&format!("{name} at another node"), forwarded / theirs, RATIO_MIN, "");
     }
     Ok(report)
 }
@@ -98,12 +100,20 @@ fn primary_of_jobs(cluster: &Cluster) -> Result<usize> {
 }
 
 /// Runs a script; the jobs that it has enqueued, and worked off, in a second.
-fn rates(context: &Context, command: [&str; 2], server: SocketAddr, db: u64, jobs: u64) -> Result<[f64; 2]> {
+fn rates(
+    context: &Context,
+    command: [&str; 2],
+    server: SocketAddr,
+    db: u64,
+    jobs: u64,
+    kind: Option<&str>,
+) -> Result<[f64; 2]> {
     execute(&mut RespClient::connect(server, TIMEOUT)?, &["FLUSHALL"])?;
     let output = Command::new("timeout")
         .arg(SCRIPT_SECONDS_MAX)
         .args(command)
         .args([server.port().into(), db, jobs, WORKERS].map(|number| number.to_string()))
+        .args(kind)
         .current_dir(&context.root)
         .env("CLIENT_MODULES", context.root.join(".tools/node"))
         .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -64,6 +64,8 @@ pub(super) struct Script<'a> {
     name: &'a str,
     /// The program that runs it, and the script; or the program that it was made into.
     command: Vec<PathBuf>,
+    /// Its arguments after the ports.
+    pub(super) arguments: Vec<String>,
 }
 
 impl<'a> Script<'a> {
@@ -87,7 +89,7 @@ impl<'a> Script<'a> {
             "cc" => vec![compiled(context, &path, name)?],
             other => vec![PathBuf::from(other), path],
         };
-        Ok(Some(Script { name, command }))
+        Ok(Some(Script { name, command, arguments: Vec::new() }))
     }
 
     /// Starts it with the ports of two nodes.
@@ -96,6 +98,7 @@ impl<'a> Script<'a> {
             .arg(SCRIPT_SECONDS_MAX)
             .args(&self.command)
             .args([node.resp.port().to_string(), beside.resp.port().to_string()])
+            .args(&self.arguments)
             .env("CLIENT_MODULES", context.root.join(".tools/node"))
             // For the module `checks`.
             .env("PYTHONPATH", context.root.join("tests/frameworks"))

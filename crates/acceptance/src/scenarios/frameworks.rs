@@ -47,7 +47,21 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     for one in reports {
         report.append(one?);
     }
+    drop(cluster);
+    kill_a_node_under_bullmq(context, &mut report)?;
     Ok(report)
+}
+
+/// The script kills the third of three default nodes, which are 1 ms apart.
+fn kill_a_node_under_bullmq(context: &Context, report: &mut Report) -> Result<()> {
+    let path = context.root.join("tests/frameworks/bullmq_failover.mjs");
+    let Some(mut script) = Script::new(context, report, "BullMQ", path, "node")? else { return Ok(()) };
+    let options = Options { round_trip: Duration::from_millis(1), ..Options::nodes(NODES) };
+    let mut cluster = Cluster::formed(&context.binary, &options)?;
+    script.arguments.push(cluster.nodes[2].pid()?.to_string());
+    run_script(context, report, &script, &cluster.nodes[0].address, &cluster.nodes[1].address)?;
+    report.require("a node has died under BullMQ", !cluster.nodes[2].alive(), "the third");
+    Ok(())
 }
 
 fn run_one(
