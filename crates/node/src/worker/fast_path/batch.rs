@@ -282,8 +282,10 @@ impl FastPath<'_> {
             replies.shared = runner.sharing.part.take();
         }
         let (lookups, woken) = runner.finish();
-        self.queues.has_woken |= !woken.is_empty();
-        self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        if !woken.is_empty() {
+            self.queues.has_woken = true;
+            self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        }
         if forwarder.sent > 0 {
             stats.add(Counter::Forwarded, forwarder.sent);
         }
@@ -334,8 +336,8 @@ impl<'w> BatchRunner<'w> {
     #[inline(always)]
     pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
         drop(self.lock);
-        for garbage in self.commit.garbage {
-            self.shared.node.free(garbage);
+        if !self.commit.garbage.is_empty() {
+            self.commit.garbage.into_iter().for_each(|garbage| self.shared.node.free(garbage));
         }
         (self.lookups, self.commit.woken)
     }
