@@ -436,25 +436,38 @@ impl<'a> Executor<'a> {
             }
             Run::Fanout { local, .. } => self.run(command, local, accesses, placed, args, reply),
             Run::Blocking(_) if self.is_blocked_write_on_standby(command) => reply.error(standby::READ_ONLY),
-            Run::Blocking(blocking) => {
-                // Validate the timeout even where the command cannot block.
-                if !self.scope.is_attempt()
-                    && let Err(text) = (blocking.wait)(args)
-                {
-                    return reply.error(&text);
-                }
-                let before = reply.len();
-                self.run(command, &blocking.attempt, accesses, placed, args, reply);
-                if reply.len() == before && !self.scope.is_attempt() {
-                    (blocking.nothing)(reply, false);
-                }
-            }
+            Run::Blocking(blocking) => self.run_once(command, blocking, accesses, placed, args, reply),
             Run::Partitions { local, merge, validate } => match validate(args) {
                 Ok(()) => self.gather(*local, accesses, args).finish(*merge, reply),
                 Err(text) => reply.error(&text),
             },
             Run::Scan => self.scan(command, accesses, args, reply),
             _ => unreachable!("the dispatcher sends only keyed commands here"),
+        }
+    }
+
+    /// Runs a blocking command without a wait.
+    fn run_once<'g>(
+        &mut self,
+        command: &Command,
+        blocking: &commands::table::Blocking,
+        accesses: &'g mut [Access<'g>],
+        placed: &'g [Placed<'g>],
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) where
+        'a: 'g,
+    {
+        // Validate the timeout even where the command cannot block.
+        if !self.scope.is_attempt()
+            && let Err(text) = (blocking.wait)(args)
+        {
+            return reply.error(&text);
+        }
+        let before = reply.len();
+        self.run(command, &blocking.attempt, accesses, placed, args, reply);
+        if reply.len() == before && !self.scope.is_attempt() {
+            (blocking.nothing)(reply, false);
         }
     }
 

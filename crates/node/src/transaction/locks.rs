@@ -11,7 +11,6 @@
 
 use crate::base::errors::BUSY;
 use crate::base::{IdHasher, TransactionId};
-use crate::shared::Routing;
 use commands::{Command, Flags, Properties, Run};
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -388,11 +387,11 @@ fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>, now: Mono) -> Opti
     owners.map(of_one).min()
 }
 
-/// The reply to a command that waits no longer for a lock.
-pub(crate) fn locked_out(blocker: Blocker, routing: &Routing) -> &'static [u8] {
+/// The reply to a command that waits no longer for a lock. Unless coordinators `report_activity`, any script may be busy.
+pub(crate) fn locked_out(blocker: Blocker, report_activity: bool) -> &'static [u8] {
     match blocker {
         Blocker::Busy => BUSY,
-        Blocker::Running if !routing.reports_activity() => BUSY,
+        Blocker::Running if !report_activity => BUSY,
         _ => b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n",
     }
 }

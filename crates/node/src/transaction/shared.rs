@@ -1,7 +1,9 @@
 //! Which partitions of a node have transactions, the clock that gives those their age, and whose messages it has shown.
 
+pub(crate) mod publication_numbers;
+
+use self::publication_numbers::Shown;
 use crate::shared::local_node::LocalNode;
-use crate::transaction::publication::Shown;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Messages are read as they were written.
 
+use super::operation::ACTIONS;
 use super::*;
+use crate::transaction::locks::Mode;
+use protocol::Version;
 
 #[test]
 fn every_message_is_read_as_it_was_written() {

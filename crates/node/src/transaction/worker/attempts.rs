@@ -498,7 +498,9 @@ impl TransactionRunner<'_> {
             }
             Refused::NoRoom => self.answer_all(group, format!("-{NO_ROOM}\r\n").as_bytes()),
             Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
-            Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker, &self.env.routing)),
+            Refused::TimedOut(blocker) => {
+                self.answer_all(group, locked_out(blocker, self.env.routing.reports_activity()))
+            }
             _ if has_run_long && group.extensions < EXTENSIONS_MAX => {
                 (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
                 Turn::Wait(Phase::BackingOff)
@@ -558,7 +560,7 @@ impl Transactions {
             if is_due
                 && self.groups.keys().into_iter().filter_map(|key| self.group(key)).any(|it| it.is_busy(env))
             {
-                return Turn::Fail(locked_out(Blocker::Busy, &env.routing).to_vec());
+                return Turn::Fail(locked_out(Blocker::Busy, env.routing.reports_activity()).to_vec());
             }
             return Turn::Wait(Phase::BackingOff);
         }

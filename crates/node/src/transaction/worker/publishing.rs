@@ -3,7 +3,7 @@
 use crate::base::{Argv, Published, SlabId};
 use crate::transaction::locks::Mode;
 use crate::transaction::message::Action;
-use crate::transaction::publication::Numbers;
+use crate::transaction::shared::publication_numbers::Numbers;
 use crate::transaction::votes::Resolution;
 use crate::transaction::worker::execution::context_of;
 use crate::transaction::worker::group::{Attempt, Group};

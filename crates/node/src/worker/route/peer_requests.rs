@@ -257,7 +257,7 @@ pub(super) fn retry_for_link(
             link_id,
             id,
             Status::Done,
-            locked_out(blocker, &worker.env.routing),
+            locked_out(blocker, worker.env.routing.reports_activity()),
         ),
         _ if is_over || worker.env.node.serving.is_cut_off() => {
             worker.peers.refuse_request(&worker.env, &mut worker.queues, link_id, id, routes.client);

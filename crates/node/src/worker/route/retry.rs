@@ -86,12 +86,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         let room = std::mem::take(&mut worker.queues.reply_room);
         if let Some(deferred) = kept {
             blocked.extend(deferred.blocker.map(|_| client));
-            if let ReplyRoom::Missing(bytes) = room {
-                worker.clients.note_throttled(&worker.env, &mut worker.queues, root, Some(bytes as u64));
-            } else {
-                worker.clients.end_throttle(root);
-            }
-
+            note_room(worker, root, room);
             worker.deferred.commands.push_back(deferred);
         }
         if worker.deferred.commands.len() > count {
@@ -105,6 +100,15 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
     }
 }
 
+/// Throttles the client of a command that stays deferred if its reply has found no room.
+fn note_room(worker: &mut Worker, client: ReplyTo, room: ReplyRoom) {
+    if let ReplyRoom::Missing(bytes) = room {
+        worker.clients.note_throttled(&worker.env, &mut worker.queues, client, Some(bytes as u64));
+    } else {
+        worker.clients.end_throttle(client);
+    }
+}
+
 /// Returns the command if it stays deferred. Adds the size of a reply for a local client to `reply_bytes`.
 fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Option<Deferred> {
     if let Owner::Link(link) = deferred.reply_to.owner {
@@ -112,15 +116,13 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
     }
     let Deferred { mut message, reply_to, deadline, blocker } = deferred;
     let mut out = Vec::new();
-    let cause = if blocker.is_some() {
-        Cause::LOCK
-    } else {
-        unreachable_primary(worker, &message).map_or(Cause::CLUSTER, Cause::node)
-    };
+    let for_node = || unreachable_primary(worker, &message).map_or(Cause::CLUSTER, Cause::node);
+    let cause = if blocker.is_some() { Cause::LOCK } else { for_node() };
     charge_wait(worker, reply_to, cause);
     let outcome = if worker.env.now >= deadline || blocker == Some(Blocker::Busy) {
         worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
-        let error = blocker.map_or(CLUSTER_DOWN, |blocker| locked_out(blocker, &worker.env.routing));
+        let error = blocker
+            .map_or(CLUSTER_DOWN, |blocker| locked_out(blocker, worker.env.routing.reports_activity()));
         out.extend_from_slice(if worker.env.shared.is_fenced() { FENCED } else { error });
         Some(Outcome::Ready)
     } else {
