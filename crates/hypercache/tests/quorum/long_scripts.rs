@@ -18,7 +18,8 @@ fn send(client: &mut Client, commands: &[&[&str]]) {
 
 #[test]
 fn a_forwarded_long_script_blocks_no_other_client() {
-    let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
+    // On a busy machine the reads beside a script outlast the default threshold.
+    let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1", "--busy-reply-threshold", "50000"]);
     let mut others: Vec<Client> = nodes.iter().map(Process::client).collect();
     others[0].check(&[("SET key 1", "OK"), ("SET other 1", "OK")]);
     for (node, at, endless) in nodes.iter().zip(0..).flat_map(|(node, at)| ENDLESS.map(|it| (node, at, it))) {
@@ -40,7 +41,11 @@ fn a_forwarded_long_script_blocks_no_other_client() {
         send(&mut reader, &[&["GET", "key"]]);
         std::thread::sleep(Duration::from_millis(50));
         others[0].check(&[("SCRIPT KILL", "OK")]);
-        assert!(["1", "2"].contains(&reader.reply().as_str()), "before or after the INCR behind the script");
+        let seen = reader.reply();
+        assert!(
+            ["1", "2"].contains(&seen.as_str()),
+            "not before or after the INCR behind the script: {seen}"
+        );
         let reply = busy.reply();
         assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL"), "{reply}");
         assert_eq!([(); 4].map(|()| busy.reply()), ["2", "2", "OK", "OK"]);

@@ -88,7 +88,7 @@ pub(super) fn intersect_small_with_large(scene: &mut Scene<'_>) -> Result<Count>
     let (mut wrong, mut bytes_max, mut slowest) = (0, 0, Duration::ZERO);
     for client in &mut clients {
         for command in [format!("SINTER {small} {large}"), format!("SINTER {large} {small}")] {
-            let (before, started) = (link_bytes(scene)?, Instant::now());
+            let (before, started) = (link_bytes_when_quiet(scene)?, Instant::now());
             let reply = show(&execute(client, &[command])?);
             slowest = slowest.max(started.elapsed());
             let bytes = link_bytes(scene)? - before;
@@ -99,6 +99,20 @@ pub(super) fn intersect_small_with_large(scene: &mut Scene<'_>) -> Result<Count>
     let detail =
         format!("of {} with {members} members; at most {bytes_max} bytes and {slowest:.1?}", 2 * NODES);
     Ok(Count { wrong, detail })
+}
+
+/// Like [`link_bytes`], once no other traffic would be taken for that of the next command.
+fn link_bytes_when_quiet(scene: &Scene<'_>) -> Result<u64> {
+    const QUIET: Duration = Duration::from_millis(30);
+    let (mut before, began) = (link_bytes(scene)?, Instant::now());
+    while began.elapsed() < TIMEOUT {
+        std::thread::sleep(QUIET);
+        let bytes = link_bytes(scene)?;
+        if bytes - std::mem::replace(&mut before, bytes) < INTERSECTION_BYTES_MAX / 10 {
+            return Ok(bytes);
+        }
+    }
+    Err("the links do not become quiet".into())
 }
 
 /// Bytes that all nodes have received from each other so far.
