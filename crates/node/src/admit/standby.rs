@@ -22,7 +22,8 @@ pub(super) fn check(
         || !command.flags.has(Flags::LOADING)
             && !command.flags.has(Flags::ADMIN.with(Flags::STALE))
             && command.name != "ping";
-    let changes_stores = matches!(command.run, Run::Agree(_)) && command.name.starts_with("store");
+    let changes_stores = matches!(command.run, Run::Agree(_))
+        && ["store", "placement"].iter().any(|it| command.name.starts_with(it));
     let may_write = match source.entrance {
         Entrance::Peer => true,
         Entrance::Connection(client) if client.session.is_loader => {
