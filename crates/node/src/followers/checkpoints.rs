@@ -164,7 +164,7 @@ impl BackupState {
         let is_orphan = |share: &mut Share| now > share.heard_at + SILENCE_MAX;
         shares.extract_if(.., is_orphan).for_each(|mut share| share.release(&partition_locks));
         let limit = match maxmemory {
-            0 => (self.usage.data.bytes.load(Relaxed) / MEMORY_SHARE).max(UNLIMITED_BYTES_MIN),
+            0 => (self.usage.data.bytes.get() / MEMORY_SHARE).max(UNLIMITED_BYTES_MIN),
             _ => (maxmemory / MEMORY_SHARE).max(LIMITED_BYTES_MIN),
         };
         let mut total = 0;

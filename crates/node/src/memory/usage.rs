@@ -144,7 +144,7 @@ impl Usage {
         if planted("evict-for-what-is-in-transit") {
             return self.allocated_bytes();
         }
-        self.data.bytes.load(Relaxed) + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
+        self.data.bytes.get() + self.bytes_beside_data() + self.overhead_bytes.load(Relaxed)
     }
 
     /// About how much of that compression would free, if room were needed.
@@ -177,7 +177,7 @@ impl Usage {
 
     /// Memory in transit now, if there is a budget for it.
     pub(crate) fn transit_bytes(&self) -> u64 {
-        self.transit_bytes_beside(self.data.bytes.load(Relaxed))
+        self.transit_bytes_beside(self.data.bytes.get())
     }
 
     /// Memory in transit, given that partitions hold `data_bytes`.
@@ -281,11 +281,11 @@ impl Usage {
                 (state.record_bytes() + state.store.snapshot_bytes()) as u64
             });
         }
+        self.data.bytes.flush();
         if self.node.longest_turn(now) > LONG_TRANSACTION {
             buffered = u64::MAX;
         }
-        let rest =
-            self.allocated_bytes().saturating_sub(self.data.bytes.load(Relaxed) + self.bytes_beside_data());
+        let rest = self.allocated_bytes().saturating_sub(self.data.bytes.get() + self.bytes_beside_data());
         let transit = buffered.saturating_mul(COPIES);
         self.estimate_overhead(now, rest, transit);
         // New overhead counts only a second later. Without eviction, nothing gives back what is taken meanwhile.

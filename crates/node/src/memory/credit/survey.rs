@@ -59,7 +59,7 @@ impl Credits {
         let is_unmeasured = self.compression.is_running()
             && self.node.clock.mono().since(Mono(self.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
         let used = self.usage.kept_bytes() + if is_unmeasured { self.usage.transit_bytes() } else { 0 };
-        used.saturating_sub(self.usage.data.bytes.load(Relaxed))
+        used.saturating_sub(self.usage.data.bytes.get())
     }
 
     fn measure_memory(&self, limits: &Limits) -> MemoryReport {

@@ -1,6 +1,7 @@
 //! Counts the bytes of all partitions as they change, and those of each store with an eviction policy.
 
 use crate::cuts::clock::CutClock;
+use crate::memory::partition::batched_sum::BatchedSum;
 use crate::partition::{Role, State};
 use crate::transaction::id::TransactionId;
 use crate::transaction::partition::branch_size::Total;
@@ -110,7 +111,9 @@ pub(crate) struct DataMeter {
     pub(crate) uncounted_bytes: AtomicU64,
     /// A partition reports once its size has changed by this much, so that workers rarely write here.
     pub(crate) step_bytes: AtomicU64,
-    pub(crate) bytes: CachePadded<AtomicU64>,
+    /// And a thread adds such reports to `bytes` once they come to this much.
+    pub(crate) batch_bytes: AtomicU64,
+    pub(crate) bytes: BatchedSum,
     /// Used and evictable bytes in the partitions that this node is primary of.
     pools: Box<[[AtomicU64; 2]]>,
 }
@@ -118,7 +121,8 @@ pub(crate) struct DataMeter {
 impl DataMeter {
     /// The meter of a node.
     pub(crate) fn new() -> DataMeter {
-        DataMeter { pools: (0..=DATABASES_MAX).map(|_| Default::default()).collect(), ..DataMeter::unused() }
+        let pools = (0..=DATABASES_MAX).map(|_| Default::default()).collect();
+        DataMeter { bytes: BatchedSum::new(), pools, ..DataMeter::unused() }
     }
 
     /// For a partition that belongs to no node yet.
@@ -140,7 +144,8 @@ impl DataMeter {
             transactions: Mutex::default(),
             uncounted_bytes: AtomicU64::new(0),
             step_bytes: AtomicU64::new(0),
-            bytes: CachePadded::default(),
+            batch_bytes: AtomicU64::new(0),
+            bytes: BatchedSum::unbatched(),
             pools: Box::default(),
         }
     }
@@ -184,13 +189,13 @@ impl DataMeter {
 impl store::Room for DataMeter {
     fn is_overdrawn(&self) -> bool {
         let limit = self.limit.load(Relaxed);
-        limit > 0 && self.bytes.load(Relaxed) > limit + self.excess_bytes_max().max(OVERDRAFT_BYTES_MIN)
+        limit > 0 && self.bytes.get() > limit + self.excess_bytes_max().max(OVERDRAFT_BYTES_MIN)
     }
 
     fn is_exceeded(&self) -> bool {
         let limit = self.limit.load(Relaxed);
         let margin = if self.evicts() { limit / EVICTING_EXCEEDED_SHARE } else { limit / EXCEEDED_SHARE };
-        limit > 0 && self.bytes.load(Relaxed) + self.other_bytes.load(Relaxed) > limit + margin
+        limit > 0 && self.bytes.get() + self.other_bytes.load(Relaxed) > limit + margin
     }
 
     fn expect_enrolment(&self) {
@@ -203,7 +208,7 @@ impl store::Room for DataMeter {
 
     fn allows(&self, from: u64, to: u64) -> bool {
         let freed = from + self.reducible_bytes.load(Relaxed);
-        let others = if self.evicts() { 0 } else { self.bytes.load(Relaxed).saturating_sub(freed) };
+        let others = if self.evicts() { 0 } else { self.bytes.get().saturating_sub(freed) };
         !(1..others + to).contains(&self.limit.load(Relaxed))
     }
 }
@@ -230,7 +235,8 @@ impl State {
             - if self.store.has_staged() || self.uncounted_bytes > 0 { self.recount_staged() } else { 0 };
         if bytes.abs_diff(self.counted_bytes) > step_bytes {
             let before = std::mem::replace(&mut self.counted_bytes, bytes);
-            self.meter.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            let batch_bytes = if step_bytes == 0 { 0 } else { self.meter.batch_bytes.load(Relaxed) };
+            self.meter.bytes.add(bytes.wrapping_sub(before).cast_signed(), batch_bytes);
             for credit in &self.credits {
                 if credit.spend(bytes.wrapping_sub(before)) && !self.meter.lacks_credit.load(Relaxed) {
                     self.meter.lacks_credit.store(true, Relaxed);

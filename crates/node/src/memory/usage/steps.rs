@@ -5,11 +5,12 @@ use super::Usage;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// All partitions together leave at most this share of the smallest limit unreported.
+/// At most this share of the smallest limit is unreported: half in partitions, and half in the workers' batches.
 const UNREPORTED_SHARE: u64 = 1_024;
 /// The same of `maxmemory` in a cache, which may be so far above it anyway.
 const CACHE_UNREPORTED_SHARE: u64 = crate::memory::eviction::EXCESS_SHARE;
 const STEP_BYTES_MAX: u64 = 16 * 1024;
+const BATCH_BYTES_MAX: u64 = 64 * 1024;
 
 impl Usage {
     /// `is_tight` says whether a store is near its limit.
@@ -26,8 +27,10 @@ impl Usage {
         let unreported = limits.map(|(limit, share)| limit / share).min().unwrap_or(u64::MAX);
         let step = match stores.iter().any(|store| is_tight(store.db)) {
             true => 0,
-            false => unreported / u64::from(self.node.partition_locks().len().max(1)),
+            false => unreported / 2 / u64::from(self.node.partition_locks().len().max(1)),
         };
+        let batch = unreported / 2 / self.node.config.workers as u64;
+        self.data.batch_bytes.store(batch.min(BATCH_BYTES_MAX), Relaxed);
         self.data.step_bytes.store(step.min(STEP_BYTES_MAX), Relaxed);
     }
 
@@ -41,6 +44,7 @@ impl Usage {
                 .iter()
                 .filter_map(|handle| handle.state.try_lock())
                 .for_each(|mut state| state.recount_data());
+            self.data.bytes.flush();
         }
     }
 }
