@@ -43,7 +43,9 @@ const SINGLE_BLOCKS_MAX: usize = 64;
 const SHARED_NAME_BYTES: usize = 16;
 
 /// A stream, to read.
+// Every XADD writes its fields, so they share no cache line with what another worker uses.
 #[derive(Debug)]
+#[repr(align(64))]
 pub struct Stream {
     blocks: BTreeMap<StreamId, Block>,
     len: u64,

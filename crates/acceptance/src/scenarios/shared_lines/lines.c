@@ -25,7 +25,8 @@ typedef struct Line {
     UWord number;
     UInt users, holders; /* workers, as bits */
     UInt writes;
-    Addr frames[FRAMES]; /* of the last write that was counted */
+    Addr frames[FRAMES];       /* of the last write that was counted */
+    Addr other_frames[FRAMES]; /* of the last read that fetched the line after such a write */
 } Line;
 
 typedef struct {
@@ -82,6 +83,8 @@ static void touch(Addr address, UWord bytes, UWord is_write) {
             line->writes++;
             line->holders = 0;
             VG_(get_StackTrace)(running - threads, line->frames, FRAMES, NULL, NULL, 0);
+        } else if (line->writes && !(line->holders & running->bit)) {
+            VG_(get_StackTrace)(running - threads, line->other_frames, FRAMES, NULL, NULL, 0);
         }
         line->holders |= running->bit;
         line->users |= running->bit;
@@ -150,6 +153,12 @@ static IRSB *instrument(VgCallbackClosure *closure, IRSB *in, const VexGuestLayo
     return out;
 }
 
+static void print_frames(const Addr *frames) {
+    const HChar *name;
+    for (Int at = 0; at < FRAMES; at++)
+        if (VG_(get_fnname)(VG_(current_DiEpoch)(), frames[at], &name)) VG_(gdb_printf)("%s; ", name);
+}
+
 static Bool answer(ThreadId id, UWord *request, UWord *result) {
     if (request[0] != VG_USERREQ__GDB_MONITOR_COMMAND || VG_(strcmp)((HChar *)request[1], "lines"))
         return False;
@@ -158,10 +167,9 @@ static Bool answer(ThreadId id, UWord *request, UWord *result) {
         /* A single write is memory that changes its owner. */
         if (line->writes < 2) continue;
         VG_(gdb_printf)("%u %d ", line->writes, __builtin_popcount(line->users));
-        const HChar *name;
-        for (Int at = 0; at < FRAMES; at++)
-            if (VG_(get_fnname)(VG_(current_DiEpoch)(), line->frames[at], &name))
-                VG_(gdb_printf)("%s; ", name);
+        print_frames(line->frames);
+        VG_(gdb_printf)("and read in ");
+        print_frames(line->other_frames);
         VG_(gdb_printf)("\n");
     }
     VG_(gdb_printf)("0 %u workers\n", workers);

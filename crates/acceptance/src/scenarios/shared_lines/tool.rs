@@ -15,7 +15,7 @@ pub(super) struct Line {
     pub(super) writes: u32,
     /// How many workers read or wrote it.
     pub(super) workers: usize,
-    /// The call stack of the last write.
+    /// The call stacks of the last write, and of the last read by another worker.
     pub(super) place: String,
 }
 
