@@ -34,6 +34,7 @@ impl Executor<'_> {
         client.queued_at = self.shared.node.clock.mono();
         client.moves = command.key_positions(args).count() > command.awaited().key_positions(args).count();
         self.each_key(command, args, &mut states, |executor, state, place, key| {
+            client.is_behind_transaction = state.has_locked_elements(place, key, executor.wall);
             state.blocked.add(place, key, client.clone());
             if is_ready {
                 state.wake_blocked_on(place, executor.wall, executor.woken);
@@ -57,7 +58,7 @@ impl Executor<'_> {
         self.admit(routes, &states)?;
         let mut polled = Polled { findings: Vec::new(), queued_for: Some(Duration::MAX) };
         self.each_key(command, args, &mut states, |executor, state, place, key| {
-            let (finding, queued_at) = state.poll(place, key, client, executor.wall);
+            let (finding, queued_at) = state.poll(place, key, client, executor.wall, executor.now);
             polled.findings.push(finding);
             polled.queued_for = polled.queued_for.min(queued_at.map(|at| executor.now.since(at)));
         });

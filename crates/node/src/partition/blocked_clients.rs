@@ -104,6 +104,8 @@ pub(crate) struct Client {
     since: u64,
     /// When it joined this queue.
     pub(crate) queued_at: Mono,
+    /// A transaction had the key then, and could take elements that are never reserved for the client.
+    pub(crate) is_behind_transaction: bool,
     /// Where the wake-up goes.
     reply_to: ReplyTo,
     /// How its attempt is recognized. Without that it gets no reservation.
@@ -140,6 +142,7 @@ impl Client {
             take: blocking.takes.map(|take| take(args)),
             moves: false,
             queued_at: Mono(0),
+            is_behind_transaction: false,
             group: consuming.map(|it| it.group.into()),
             claim: consuming.and_then(|it| it.claim),
             kind: blocking.kind,

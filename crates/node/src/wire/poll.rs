@@ -22,15 +22,19 @@ pub(crate) enum Finding {
     Changing = 4,
     /// Elements that nobody waits for, or anything else that only an attempt can settle.
     NeedsAttempt = 5,
+    /// Nothing now, but a transaction may have taken elements since the client came. It counts as queued from now on.
+    /// A node of release 0.2.0 takes this for a failure, and polls again too.
+    Emptied = 6,
 }
 
-const FINDINGS: [Finding; 6] = [
+const FINDINGS: [Finding; 7] = [
     Finding::Empty,
     Finding::OtherType,
     Finding::Reserved,
     Finding::Promised,
     Finding::Changing,
     Finding::NeedsAttempt,
+    Finding::Emptied,
 ];
 
 /// The findings for the keys of one primary.
@@ -71,10 +75,10 @@ mod tests {
         let polled = Polled { findings: FINDINGS.to_vec(), queued_for: Some(Duration::from_nanos(9)) };
         let mut bytes = Vec::new();
         polled.encode(&mut bytes);
-        assert_eq!(bytes, [0, 1, 2, 3, 4, 5, 9, 0, 0, 0, 0, 0, 0, 0]);
-        assert_eq!(Polled::decode(&bytes, 6), Some(polled));
-        for other in [&b""[..], b"-ERR\r\n", &bytes[..7]] {
-            assert_eq!(Polled::decode(other, 6), None);
+        assert_eq!(bytes, [0, 1, 2, 3, 4, 5, 6, 9, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(Polled::decode(&bytes, 7), Some(polled));
+        for other in [&b""[..], b"-ERR\r\n", &bytes[..8]] {
+            assert_eq!(Polled::decode(other, 7), None);
         }
     }
 }

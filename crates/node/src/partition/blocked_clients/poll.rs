@@ -15,6 +15,7 @@ impl State {
         key: &[u8],
         client: &Client,
         wall: Wall,
+        now: Mono,
     ) -> (Finding, Option<Mono>) {
         let (db, hash) = place;
         let name = LockName::in_database(db, hash);
@@ -48,11 +49,26 @@ impl State {
             Some(_) if own.is_some() && queue.is_some_and(Queue::is_reserved) => Finding::Reserved,
             Some(_) => Finding::NeedsAttempt,
         };
+        if matches!(finding, Finding::Empty | Finding::OtherType)
+            && let Some(at) = position.filter(|_| own.is_some_and(|own| own.is_behind_transaction))
+        {
+            self.blocked.change(place, |queue| queue.count_as_queued_at(at, now));
+            return (Finding::Emptied, Some(now));
+        }
         let queued_at = own.map(|own| own.queued_at);
         if let Some(at) = position.filter(|_| finding == Finding::Reserved) {
             self.blocked.change(place, |queue| queue.confirm_reservation(at, len, wall));
         }
         (finding, queued_at)
+    }
+
+    /// Whether a transaction has locked a key that has elements, or may have had some before it.
+    pub(crate) fn has_locked_elements(&self, place: Place, key: &[u8], wall: Wall) -> bool {
+        let (db, hash) = place;
+        self.branches.locks.is_locked(db, hash)
+            && (self.store.peek(db, key, hash, wall).is_some()
+                || !self.branches.open.iter().all(Branch::is_applied)
+                || self.is_changed_by_branch(LockName::in_database(db, hash)))
     }
 
     fn is_changed_by_branch(&self, name: LockName) -> bool {

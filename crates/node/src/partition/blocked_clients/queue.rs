@@ -7,7 +7,7 @@ use commands::Properties;
 use effect::{Kind, StreamId};
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet, VecDeque};
-use stdx::Wall;
+use stdx::{Mono, Wall};
 use store::{Group, Partition, Stream, ValueRef};
 
 /// Most exclusive reservations of a key. Their attempts wait for each other when they arrive out of order.
@@ -197,6 +197,11 @@ impl Queue {
         let at = self.search(client.since, |other| other.key == client.key)?;
         self.clients[at].renew_reservation();
         Some(at)
+    }
+
+    /// The transaction that a client came behind has left nothing for it.
+    pub(super) fn count_as_queued_at(&mut self, at: usize, now: Mono) {
+        (self.clients[at].queued_at, self.clients[at].is_behind_transaction) = (now, false);
     }
 
     /// Wakes the clients that may find data now.

@@ -23,6 +23,7 @@ fn taker(number: u32) -> Client {
         take: Some(Take { count: 1, pushes_behind: None }),
         moves: false,
         queued_at: stdx::Mono(0),
+        is_behind_transaction: false,
         group: None,
         claim: None,
         kind: Some(Kind::SortedSet),
@@ -170,7 +171,7 @@ fn clients_of_other_types_and_of_lost_links_are_not_woken() {
 fn a_claim_takes_no_element_that_came_after_its_poll() {
     let mut it = Fixture::new([taker(2)]);
     assert_eq!(it.put(&[b"a"]), [2]);
-    it.state.poll(it.place, b"key", &taker(2), NOW);
+    it.state.poll(it.place, b"key", &taker(2), NOW, stdx::Mono(0));
     it.state.blocked.add(it.place, b"key", taker(1));
     assert_eq!(it.put(&[b"b"]), [1]);
     assert!(it.state.blocked.is_reserved_for(it.place, taker(2).key));
@@ -190,8 +191,21 @@ fn a_poll_allows_no_claim_once_a_mover_has_gone_ahead() {
         let (ahead, behind) = (Client { moves, ..taker(1) }, taker(2));
         let mut it = Fixture::new([ahead.clone(), behind.clone()]);
         assert_eq!(it.put(&[b"a", b"b"]), [1, 2]);
-        assert_eq!(it.state.poll(it.place, b"key", &behind, NOW).0, crate::wire::poll::Finding::Reserved);
+        assert_eq!(
+            it.state.poll(it.place, b"key", &behind, NOW, stdx::Mono(0)).0,
+            crate::wire::poll::Finding::Reserved
+        );
         it.leave(&ahead);
         assert_eq!(it.state.blocked.is_reserved_for(it.place, behind.key), !moves);
     }
+}
+
+#[test]
+fn a_client_that_came_behind_a_transaction_counts_as_queued_from_the_poll_that_finds_the_key_empty() {
+    use crate::wire::poll::Finding;
+    let client = Client { is_behind_transaction: true, ..taker(1) };
+    let mut it = Fixture::new([client.clone()]);
+    let mut poll = |now| it.state.poll(it.place, b"key", &client, NOW, stdx::Mono(now));
+    assert_eq!(poll(5), (Finding::Emptied, Some(stdx::Mono(5))));
+    assert_eq!(poll(9), (Finding::Empty, Some(stdx::Mono(5))));
 }

@@ -79,6 +79,7 @@ struct Key {
     former: Answer,
     /// The client was queued, or had its reservation, when this poll started.
     held_at_start: bool,
+    /// In this poll, or in an earlier one at whose start the client was queued on all keys.
     has_been_empty: bool,
 }
 
@@ -101,7 +102,13 @@ pub(crate) struct Polls {
 impl Polls {
     pub(crate) fn start(&mut self, parts: Vec<Part>, first_round: u64, now: Mono) {
         self.keys.resize(parts.iter().map(|part| part.keys.len()).sum(), Key::default());
-        self.keys.iter_mut().for_each(|key| key.former = std::mem::take(&mut key.answer));
+        // Otherwise an element may have gone from a key that was not watched yet to one that had been empty.
+        let was_one_moment = self.keys.iter().all(|key| key.held_at_start);
+        for key in &mut self.keys {
+            key.former = std::mem::take(&mut key.answer);
+            key.has_been_empty &= was_one_moment;
+            key.held_at_start = false;
+        }
         self.parts = parts;
         self.first_round = first_round;
         self.started_at = now;
@@ -133,11 +140,12 @@ impl Polls {
                 Answer::Found(finding)
             };
             key.has_been_empty |= matches!(key.answer, Answer::Found(Finding::Empty | Finding::OtherType));
-            key.held_at_start = part.is_local
-                || match finding {
-                    Finding::Reserved => was_reserved || key.former == key.answer,
-                    _ => was_queued || matches!(key.former, Answer::Found(_)),
-                };
+            key.held_at_start = match finding {
+                Finding::Emptied => false,
+                _ if part.is_local => true,
+                Finding::Reserved => was_reserved || key.former == key.answer,
+                _ => was_queued || matches!(key.former, Answer::Found(_)),
+            };
         }
         true
     }
@@ -228,7 +236,8 @@ impl Polls {
         if has_nothing && self.keys.iter().all(|key| key.held_at_start) {
             return Next::Nothing;
         }
-        if has_nothing || self.is_woken || is_reserved && !has_failed {
+        let is_emptied = self.has(Answer::Found(Finding::Emptied));
+        if has_nothing || self.is_woken || (is_reserved || is_emptied) && !has_failed {
             // Without a round trip, nothing could change between two polls.
             let is_local = self.parts.iter().all(|part| part.is_local);
             return if is_local { Next::PollAfter(PAUSE_MIN) } else { Next::PollAgain };
@@ -239,5 +248,40 @@ impl Polls {
 
     fn has(&self, answer: Answer) -> bool {
         self.keys.iter().any(|key| key.answer == answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What follows the last of these polls of a client that has timed out on two keys of two other nodes. Each answer
+    /// is a finding, and whether the client was queued there long before.
+    fn after(answers: &[[(Finding, bool); 2]]) -> Option<Next> {
+        let (mut polls, now) = (Polls::default(), Mono(0) + Duration::from_millis(1));
+        polls.note_queued();
+        let mut next = None;
+        for answers in answers {
+            let parts = (0..2).map(|at| Part { keys: vec![at], is_local: false, has_woken: false });
+            polls.start(parts.collect(), 0, Mono(0));
+            for (round, (finding, is_early)) in (0..).zip(*answers) {
+                let (mut reply, queued_for) = (Vec::new(), Duration::from_secs(u64::from(is_early)));
+                Polled { findings: vec![finding], queued_for: Some(queued_for) }.encode(&mut reply);
+                assert!(polls.take(round, &reply, now));
+            }
+            next = polls.next(Situation { now, is_over: true, attempts: 0, patience: Duration::MAX });
+        }
+        next
+    }
+
+    #[test]
+    fn keys_that_were_empty_at_different_times_are_nothing_only_if_all_were_watched_throughout() {
+        let (empty, changing) = ((Finding::Empty, true), (Finding::Changing, true));
+        assert_eq!(after(&[[changing, empty], [empty, changing]]), Some(Next::Nothing));
+        for late in [(Finding::Emptied, true), (Finding::Empty, false), (Finding::Changing, false)] {
+            assert_ne!(after(&[[late, empty]]), Some(Next::Nothing), "{late:?}");
+            assert_ne!(after(&[[late, empty], [empty, changing]]), Some(Next::Nothing), "{late:?}");
+            assert_eq!(after(&[[late, empty], [empty, empty]]), Some(Next::Nothing), "{late:?}");
+        }
     }
 }
