@@ -131,6 +131,12 @@ impl Holdings {
         self.shares.of(primary, limit.saturating_sub(self.unevictable_bytes))
     }
 
+    /// By more than times of use may be off.
+    fn are_clearly_colder(&self, victims: Victims) -> bool {
+        self.compare(Victims { idle_ms: victims.idle_ms.saturating_sub(IDLE_RESOLUTION_MS), ..victims })
+            .is_gt()
+    }
+
     fn are_much_colder(&self, victims: Victims, me: NodeId, limit: u64) -> bool {
         match self.compare(victims) {
             Ordering::Greater => {
@@ -284,7 +290,10 @@ impl Credits {
             uses.saturating_add(aim.saturating_sub(used))
                 .saturating_sub(used.saturating_sub(aim).div_ceil(evicting + 1))
         };
-        let (first, last) = (bound(limit - limit / MARGIN_SHARE), bound(limit + limit / MARGIN_SHARE));
+        // Asked for a few bytes, such a primary would evict a large value that is in use, and all colder keys before it.
+        let has_large_keys = holdings.shares.key_bytes_of(primary) > limit / MARGIN_SHARE;
+        let first = bound(limit - limit / MARGIN_SHARE);
+        let last = bound(if has_large_keys { most } else { limit + limit / MARGIN_SHARE });
         let goes_first = |is_first| if is_first { first } else { last };
         let evict_above = match victims {
             // Release 0.1.0 says nothing of them.
@@ -293,6 +302,7 @@ impl Credits {
             Some(victims) if self.node.routing().is_under_replicated => {
                 goes_first(holdings.are_much_colder(victims, self.node.me(), limit))
             }
+            Some(victims) if has_large_keys => goes_first(holdings.are_clearly_colder(victims)),
             Some(victims) => match (holdings.compare(victims), holdings.share_of(primary, limit)) {
                 (Ordering::Equal, Some(share)) => {
                     uses.saturating_add(share).saturating_sub(victims.bytes).clamp(first, last)

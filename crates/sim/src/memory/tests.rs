@@ -10,8 +10,17 @@ use stdx::planted::fails_with;
 const NODE: u64 = 2 * 1024 * 1024;
 
 fn started(limits: &[u64], running: usize, policy: &str) -> Limited {
-    let setup =
-        Setup { partitions: 128, copies: 2, workers: 2, has_strict_pipelines: false, ..Setup::of_seed(1, 3) };
+    started_with_seed(1, limits, running, policy)
+}
+
+fn started_with_seed(seed: u64, limits: &[u64], running: usize, policy: &str) -> Limited {
+    let setup = Setup {
+        partitions: 128,
+        copies: 2,
+        workers: 2,
+        has_strict_pipelines: false,
+        ..Setup::of_seed(seed, 3)
+    };
     let mut cluster = Limited::new(setup, limits, Policy::parse(policy).unwrap());
     cluster.start(running).unwrap();
     cluster
@@ -199,10 +208,12 @@ fn queues_move_apart_and_are_refused_where_they_cannot() {
 
 #[test]
 fn what_is_large_and_in_use_stays() {
-    for (write, read, keys) in
-        [("HSET large f# @", "HGET large f#", 1), ("SET {large}# @", "GET {large}#", 2_200)]
+    // Whether the hash's primary is asked to evict depends on how the samples of idle times fall.
+    let one_value = [1, 8, 25, 32].map(|seed| (seed, "HSET large f# @", "HGET large f#", 1));
+    for (seed, write, read, keys) in
+        one_value.into_iter().chain([(1, "SET {large}# @", "GET {large}#", 2_200)])
     {
-        let mut cluster = started(&[NODE; 3], 3, "allkeys-lru");
+        let mut cluster = started_with_seed(seed, &[NODE; 3], 3, "allkeys-lru");
         cluster.write(write, 0..2_200);
         for turn in 0..60 {
             assert_eq!(cluster.missing(read, 0..keys), 0, "{write}, turn {turn}");
@@ -210,7 +221,7 @@ fn what_is_large_and_in_use_stays() {
         }
         assert_eq!(cluster.missing("EXISTS k#", 0..4_000), 4_000);
         // About two seconds of writes fit, and times of use are whole seconds.
-        assert_eq!(cluster.missing("EXISTS k#", 8_000..9_000), 0);
+        assert_eq!(cluster.missing("EXISTS k#", 7_000..9_000), 0, "seed {seed}");
         rest(&mut cluster).unwrap();
     }
 }

@@ -36,6 +36,8 @@ struct Share {
     inserts: u64,
     recent_inserts: f64,
     fraction: f64,
+    /// The mean size of its keys.
+    key_bytes: u64,
 }
 
 impl Shares {
@@ -53,7 +55,8 @@ impl Shares {
                 .get(primary)
                 .map_or(0.0, |it| it.recent_inserts * decay + inserts.saturating_sub(it.inserts) as f64);
             let fraction = bytes as f64 * (recent_inserts / keys as f64 + PRIOR_KEYS / all_keys);
-            self.by_primary.insert(*primary, Share { inserts, recent_inserts, fraction });
+            self.by_primary
+                .insert(*primary, Share { inserts, recent_inserts, fraction, key_bytes: bytes / keys });
         }
         let whole = self.by_primary.values().map(|share| share.fraction).sum::<f64>().max(1.0);
         let all_bytes = held.values().map(|it| it.bytes).sum::<u64>().max(1) as f64;
@@ -63,6 +66,11 @@ impl Shares {
             let last = before.get(primary).filter(|_| is_full).map_or(present, |it| it.fraction);
             share.fraction = near(near(share.fraction / whole, last, STEP_MAX), present, DISTANCE_MAX);
         }
+    }
+
+    /// What one eviction by a primary frees here, on average.
+    pub(super) fn key_bytes_of(&self, primary: NodeId) -> u64 {
+        self.by_primary.get(&primary).map_or(0, |share| share.key_bytes)
     }
 
     /// A primary's part of so many bytes; `None` if it had no keys here.
