@@ -9,6 +9,7 @@ mod leader_term;
 mod returning;
 mod stopping;
 
+use cluster::map::{PartitionChange, PartitionOp};
 use cluster::raft::{Leadership, ProposeError, VoterStep};
 use cluster::{MapCommand, MemberState};
 use std::collections::BTreeMap;
@@ -245,6 +246,19 @@ pub(super) async fn take_goodbye(core: &Arc<Core>, asker: Asker) -> Answer {
         None => relay::not_leader(core),
         Some(None) => relay::answer(core, core.raft.propose(down).await),
         Some(Some(answer)) => answer,
+    }
+}
+
+/// While the quorum is ending, no primary may drop its only replica: there would be no time for a new copy. The change
+/// only raises the epoch instead, which tells the primary that it is settled.
+pub(super) fn keep_second_copies(core: &Core, changes: &mut [PartitionChange]) {
+    let (Some(leadership), map) = (core.raft.leadership(), core.raft.map()) else { return };
+    for change in changes.iter_mut().filter(|it| matches!(it.op, PartitionOp::DropInSync(_))) {
+        if map.assignment(change.partition).is_some_and(|held| held.in_sync.len() == 2)
+            && with_leader_term(core, leadership, |term| term.is_quorum_ending(&map, core.clock.mono()))
+        {
+            change.op = PartitionOp::Assert;
+        }
     }
 }
 

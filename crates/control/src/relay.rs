@@ -97,7 +97,10 @@ pub(super) fn is_stuck(core: &Core) -> bool {
     core.plane.is_stuck(core.clock.mono()) && !core.raft.map().is_sole_member(core.me.node)
 }
 
-async fn propose(core: &Arc<Core>, command: MapCommand) -> Answer {
+async fn propose(core: &Arc<Core>, mut command: MapCommand) -> Answer {
+    if let MapCommand::Changes(changes) = &mut command {
+        leader::keep_second_copies(core, changes);
+    }
     answer(core, core.raft.propose(command).await)
 }
 

@@ -389,7 +389,7 @@ impl LeaderTerm {
 
     /// Whether the quorum lasts only until members that are stopping have exited. A failover would then leave
     /// partitions to one disk, with no time to copy them.
-    fn is_quorum_ending(&self, map: &ClusterMap, now: Mono) -> bool {
+    pub(super) fn is_quorum_ending(&self, map: &ClusterMap, now: Mono) -> bool {
         self.keeps_log && self.stopping.has_recent(now) && {
             let silent = self.overdue(map, now);
             let presence =
