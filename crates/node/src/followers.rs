@@ -75,6 +75,8 @@ pub(crate) struct Follower {
     pub(crate) offsets: VecDeque<(u64, Vec<u64>)>,
     /// What it cannot hold, and until when that stands without another look.
     pub(crate) refusal: Option<(String, Mono)>,
+    /// It cannot resume before this cut: only some partitions have emptied a store there.
+    pub(crate) torn_at: u64,
 }
 
 /// The backlogs of all partitions.

@@ -43,6 +43,7 @@ const DRAIN_CUTS: u64 = 5;
 const TORN_CUTS_MAX: u64 = 500;
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 const OVERRUN: &str = "it is further behind than repl-backlog-size allows";
+const TORN: &str = "some partitions have gone back to before a change of the stores, so it needs a full sync";
 const HAS_LOST_KEYS: &str = "NOMASTERLINK this cluster has lost keys that the replica still has. To keep them, run \
     REPLICAOF NO ONE at the replica. To discard them, then run its REPLICAOF again, or set on-source-loss follow here";
 
@@ -131,13 +132,15 @@ pub(crate) fn begin_feed(
     let offset = protocol::parse_i64(args.at(2)).and_then(|it| u64::try_from(it).ok()?.checked_sub(1));
     let after = env.shared.followers.with_follower(follower, |known| {
         (known.client, known.stored) = (Some((session.id, address)), 0);
-        if options.standby.is_some() {
-            return Some(vec![offset?]).filter(|_| {
+        let after = if options.standby.is_some() {
+            Some(vec![offset?]).filter(|_| {
                 args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.cuts.present())
-            });
-        }
-        known.offsets.retain(|(end, _)| Some(*end) == offset && args.at(1) == known.replid.as_bytes());
-        known.offsets.back().map(|(_, cuts)| cuts.clone())
+            })
+        } else {
+            known.offsets.retain(|(end, _)| Some(*end) == offset && args.at(1) == known.replid.as_bytes());
+            known.offsets.back().map(|(_, cuts)| cuts.clone())
+        };
+        after.filter(|cuts| cuts.iter().all(|cut| *cut >= known.torn_at))
     });
     feeder.feeds.0.push(Feed {
         connection: conn_id,
@@ -360,7 +363,12 @@ impl Feed {
                 self.pull.through = next;
             }
             Outcome::Overrun | Outcome::Torn(_) if self.stage == Stage::Resuming => self.stage = Stage::New,
-            Outcome::Overrun | Outcome::Torn(_) => return Err(OVERRUN.to_owned()),
+            Outcome::Overrun => return Err(OVERRUN.to_owned()),
+            Outcome::Torn(_) => {
+                let torn_at = self.torn_since.unwrap_or(through);
+                env.shared.followers.with_follower(self.pull.follower, |known| known.torn_at = torn_at);
+                return Err(TORN.to_owned());
+            }
             Outcome::Whole(batch, next) => {
                 if std::mem::replace(&mut self.stage, Stage::Streaming) == Stage::Resuming {
                     output.extend_from_slice(b"+CONTINUE\r\n");
