@@ -2,6 +2,7 @@
 
 mod attempts;
 mod completions;
+mod consecutive_scripts;
 mod contended;
 mod early_locks;
 mod execution;
@@ -65,6 +66,7 @@ pub(crate) struct Transactions {
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
     by_connection: HashMap<SlabId, (SlabId, u32), BuildHasherDefault<IdHasher>>,
+    consecutive_scripts: consecutive_scripts::ConsecutiveScripts,
     interpreters: Interpreters,
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
@@ -140,6 +142,7 @@ impl Transactions {
             paused: HashMap::new(),
             by_key: HashMap::default(),
             by_connection: HashMap::default(),
+            consecutive_scripts: consecutive_scripts::ConsecutiveScripts::default(),
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
             contended: contended::ContendedKeys::default(),

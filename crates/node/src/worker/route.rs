@@ -181,6 +181,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     }
     let destination = match (reply_to.owner, worker.env.routing.destination(&partitions)) {
         (Owner::Connection(key), _) if worker.transactions.has_open_group(key) => Destination::Split,
+        (Owner::Connection(_), _) if follows_script(worker, call, 0) => Destination::Split,
         _ if worker.notify.tracker_of_script(&worker.fan_outs, reply_to).is_some() => Destination::Split,
         (_, Destination::There(_) | Destination::Nowhere) if may_read_anywhere => Destination::Split,
         (Owner::Connection(_), Destination::Split) if meta.scope == Scope::Keys => {
@@ -213,6 +214,13 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     }
 }
 
+/// Whether it is a script that joins the transaction of its client's script before.
+#[inline]
+fn follows_script(worker: &Worker, call: &Invocation<'_>, client_number: u32) -> bool {
+    matches!((call.meta.scope, call.command.run), (Scope::Keys, Run::Script(_)))
+        && worker.transactions.group_for_script_of((call.reply_to.owner, client_number)).is_some()
+}
+
 /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
 #[inline]
 fn run_here(
@@ -241,7 +249,11 @@ fn run_here_for(
             && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
     };
     worker.queues.calls.is_monitored = worker.peers.is_monitored(&worker.env, call.reply_to);
-    let ran = worker.local().run_one_step(call, client_tag, routes, out);
+    let ran = if client_tag > 0 && follows_script(worker, call, client_tag) {
+        Err(worker.local().refusal_of_one_step(call, routes))
+    } else {
+        worker.local().run_one_step(call, client_tag, routes, out)
+    };
     match ran {
         Ok(_) => worker.peers.report_calls(&worker.env, &mut worker.queues, call.reply_to),
         // They were undone.
@@ -260,7 +272,8 @@ fn run_here_for(
             out.truncate(mark);
             let forwarded =
                 worker.queues.request_id.take().map(|id| Box::new((id, Routes::from_slice(routes))));
-            let hints = Hints { refusal: Some(refusal), forwarded, ..Hints::default() };
+            let hints =
+                Hints { refusal: Some(refusal), forwarded, client_number: client_tag, ..Hints::default() };
             Ok(worker.transaction_runner().begin_transaction(call, hints, out))
         }
         ran => ran,

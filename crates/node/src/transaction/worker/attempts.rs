@@ -75,6 +75,11 @@ impl TransactionRunner<'_> {
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.close_group(key, &group);
+        if group.is_rest && group.started_at.is_none() {
+            // The scripts before them may have taken any time.
+            let scripts = group.members.iter_mut().filter(|it| it.is_script());
+            scripts.for_each(|it| it.deadline = it.deadline.max(self.env.deadline()));
+        }
         group.started_at.get_or_insert(self.env.now);
         if group.phase == Phase::Collecting && group.members[0].arrived_at < self.env.turn_began {
             // Deadlines are for faults, not for the wait in line.
@@ -237,12 +242,15 @@ impl TransactionRunner<'_> {
         Turn::Decided(group.attempt.coordinator.planned(rounds, is_complete, self.env.routing.me))
     }
 
-    /// Has the sender route its request again. A group is first split until that is alone.
+    /// Has the sender route its request again, and the later ones of its client. A group is first split until that is alone.
     #[cold]
     fn return_forwarded(&mut self, group: &mut Group) -> Turn {
         let Some(reply_to) = group.client() else { return Turn::Retry(Refused::Unavailable) };
         self.abort(group, Kind::Abort);
         self.peers.return_from_transaction(self.env, self.queues, reply_to);
+        for later in group.rest.extract_if(.., |it| it.has_client_of(&group.members[0])) {
+            self.peers.return_from_transaction(self.env, self.queues, later.reply_to);
+        }
         Turn::Ended
     }
 
@@ -463,6 +471,7 @@ impl TransactionRunner<'_> {
                 group.needs_locks = true;
             }
             Refused::BehindBlocked(member) => group.cut(usize::from(member)),
+            _ if group.client().is_none() && group.halve_pipeline(is_long) => {}
             _ if group.client().is_none() => {
                 for part in group.split(is_long) {
                     let key = self.transactions.groups.insert(Some(Box::new(part)));

@@ -42,7 +42,7 @@ pub(super) struct Context {
     pub(super) reply_to: ReplyTo,
     pub(super) is_full: bool,
     pub(super) is_pipelined: bool,
-    /// Other clients have requests in this attempt.
+    /// See [`Member::is_shared`].
     pub(super) is_shared: bool,
     /// When the attempt began; all its commands see this time.
     pub(super) wall: Wall,

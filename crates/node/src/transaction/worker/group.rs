@@ -145,6 +145,8 @@ pub(crate) struct Group {
     pub(crate) number: u64,
     /// When its first attempt began.
     pub(crate) started_at: Option<Mono>,
+    /// Its requests were cut off another one.
+    pub(crate) is_rest: bool,
     /// Its request has shared a transaction that was held up.
     is_split_off: bool,
     pub(crate) writes: bool,
@@ -178,6 +180,7 @@ impl Group {
             predecessors: 0,
             number: 0,
             started_at: None,
+            is_rest: false,
             is_split_off: false,
         }
     }
@@ -255,9 +258,8 @@ impl Group {
 
     /// Whether a client has several requests in it, which must stay in order.
     fn has_pipeline(&self) -> bool {
-        let follows = |(at, it): (usize, &Member)| {
-            self.members[..at].iter().any(|other| other.reply_to.is_same_client(it.reply_to))
-        };
+        let follows =
+            |(at, it): (usize, &Member)| self.members[..at].iter().any(|other| other.has_client_of(it));
         self.members.iter().enumerate().any(follows)
     }
 
@@ -276,10 +278,24 @@ impl Group {
         }
     }
 
-    /// The recipient of its replies, if all requests are from one client.
+    /// The recipient of its replies, if all requests are from one client, and may fail together. Scripts may not.
     pub(crate) fn client(&self) -> Option<ReplyTo> {
         let first = self.members[0].reply_to;
-        self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)
+        self.members[1..]
+            .iter()
+            .all(|it| it.reply_to.is_same_client(first) && !it.is_script())
+            .then_some(first)
+    }
+
+    /// If all requests are from one client, leaves the later half to another transaction; or those from a script on
+    /// that `is_long`, or behind it if it is the first.
+    pub(crate) fn halve_pipeline(&mut self, is_long: bool) -> bool {
+        let has_one_client = self.members[1..].iter().all(|it| it.has_client_of(&self.members[0]));
+        if has_one_client {
+            let len = self.members.len();
+            self.cut(if is_long && self.attempt.at < len { self.attempt.at } else { len / 2 });
+        }
+        has_one_client
     }
 
     /// Tells its requests with whom they share it.
@@ -303,7 +319,13 @@ impl Group {
     pub(crate) fn take_rest(&mut self) -> Option<Group> {
         let mut members = std::mem::take(&mut self.rest).into_iter();
         let first = Group::new(members.next()?, self.age_us);
-        let mut group = Group { phase: Phase::BackingOff, needs_locks: true, number: self.number, ..first };
+        let mut group = Group {
+            phase: Phase::BackingOff,
+            needs_locks: true,
+            number: self.number,
+            is_rest: true,
+            ..first
+        };
         members.for_each(|member| group.add(member));
         Some(group)
     }
@@ -316,16 +338,15 @@ impl Group {
         } else {
             0..self.members.len() / 2
         };
-        let mut clients: Vec<ReplyTo> = self.members[first].iter().map(|it| it.reply_to).collect();
-        let is_among = |clients: &[ReplyTo], it: &Member| {
-            clients.iter().any(|client| client.is_same_client(it.reply_to))
-        };
-        if self.members.iter().all(|it| is_among(&clients, it)) {
-            clients.truncate(1);
+        let mut chosen = &self.members[first];
+        let is_among = |chosen: &[Member], it: &Member| chosen.iter().any(|other| other.has_client_of(it));
+        if self.members.iter().all(|it| is_among(chosen, it)) {
+            chosen = &chosen[..1];
         }
+        let are_chosen = Vec::from_iter(self.members.iter().chain(&self.rest).map(|it| is_among(chosen, it)));
         let mut groups: [Option<Group>; 2] = [None, None];
-        for member in self.members.drain(..).chain(self.rest.drain(..)) {
-            match &mut groups[usize::from(is_among(&clients, &member) == is_long)] {
+        for (member, is_chosen) in self.members.drain(..).chain(self.rest.drain(..)).zip(are_chosen) {
+            match &mut groups[usize::from(is_chosen == is_long)] {
                 Some(group) => group.add(member),
                 place @ None => {
                     *place = Some(Group {

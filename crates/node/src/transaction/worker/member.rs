@@ -9,6 +9,7 @@ use crate::transaction::multi::is_publish;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
+use crate::transaction::worker::consecutive_scripts::Client;
 use crate::transaction::worker::scripts::Script;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::users::script_caller::CallerDescription;
@@ -52,6 +53,8 @@ pub(crate) struct Member {
     /// The row that counts it.
     pub(crate) command: &'static Command,
     pub(crate) reply_to: ReplyTo,
+    /// The number of its client on a link, or 0.
+    pub(crate) client_number: u32,
     pub(crate) forwarded: Option<Forwarded>,
     pub(crate) arrived_at: Mono,
     /// The site's generation then.
@@ -73,7 +76,7 @@ pub(crate) struct Member {
     pub(crate) pipelined: Option<Box<Request>>,
     /// See [`crate::transaction::Operation::orders_events`].
     pub(crate) orders_events: bool,
-    /// Other clients have requests in this attempt.
+    /// Other requests of this attempt must not fail with it.
     pub(crate) is_shared: bool,
     /// See [`crate::transaction::Operation::is_in_burst`].
     pub(crate) is_in_burst: bool,
@@ -147,6 +150,7 @@ impl Member {
             is_in_burst: false,
             orders_events: false,
             pipelined: None,
+            client_number: 0,
             forwarded: None,
             progress: Progress::default(),
             calls: None,
@@ -181,6 +185,21 @@ impl Member {
 
     pub(crate) fn has_scripts(&self) -> bool {
         self.statements.iter().any(Statement::is_script)
+    }
+
+    /// Whether it is one script, outside a MULTI and a run of a pipeline.
+    pub(crate) fn is_script(&self) -> bool {
+        self.scope == Scope::Keys && self.pipelined.is_none() && self.has_scripts()
+    }
+
+    pub(crate) fn client(&self) -> Client {
+        (self.reply_to.owner, self.client_number)
+    }
+
+    /// Whether the order of the two matters.
+    pub(crate) fn has_client_of(&self, other: &Member) -> bool {
+        self.reply_to.is_same_client(other.reply_to)
+            || self.client_number > 0 && self.client() == other.client()
     }
 
     /// Whether it is refused while memory is full.

@@ -37,6 +37,8 @@ pub(crate) struct Hints {
     /// It needs no transaction, and shares one only to keep its place in a pipeline.
     pub(crate) is_pipelined: bool,
     pub(crate) forwarded: Option<super::member::Forwarded>,
+    /// The number of its client on a link, or 0.
+    pub(crate) client_number: u32,
 }
 
 impl TransactionRunner<'_> {
@@ -61,7 +63,7 @@ impl TransactionRunner<'_> {
             .for_each(|(it, libraries)| it.libraries = libraries);
         member.pipelined = hints.is_pipelined.then(|| Box::new(meta.request(call.args)));
         member.orders_events = hints.is_pipelined && self.env.wanted_events().tells_commands();
-        member.forwarded = hints.forwarded;
+        (member.forwarded, member.client_number) = (hints.forwarded, hints.client_number);
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts()
@@ -154,8 +156,12 @@ impl Transactions {
             .iter()
             .copied()
             .rfind(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
-        let joined = connection.and_then(|connection| self.open_group_of(connection)).or(shared);
-        let key = match joined.and_then(|key| Some((key, self.group_mut(key)?))) {
+        let script_of = member.is_script().then(|| member.client());
+        let joined = match script_of {
+            Some(client) => self.group_for_script_of(client),
+            None => connection.and_then(|connection| self.open_group_of(connection)),
+        };
+        let key = match joined.or(shared).and_then(|key| Some((key, self.group_mut(key)?))) {
             Some((key, group)) => {
                 group.add(member);
                 key
@@ -183,6 +189,9 @@ impl Transactions {
                 .keys
                 .extend(keys.into_iter().filter(|hash| transactions.by_key.insert(*hash, key) != Some(key)));
         }
+        script_of
+            .into_iter()
+            .for_each(|client| transactions.consecutive_scripts.note_joined(env, client, key));
         let Some(connection) = connection else { return };
         let before = transactions.by_connection.remove(&connection).filter(|(other, _)| *other == key);
         if leads_pipeline {
@@ -237,6 +246,7 @@ impl Transactions {
 
     /// A transaction takes no more requests.
     pub(super) fn close_group(&mut self, key: SlabId, group: &Group) {
+        self.consecutive_scripts.close(key, &group.members);
         for member in &group.members {
             if let Owner::Connection(connection) = member.reply_to.owner
                 && self.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)

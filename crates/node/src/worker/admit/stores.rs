@@ -50,6 +50,13 @@ pub(crate) fn uses(message: &Message, db: u8) -> bool {
     is_used
 }
 
+/// Whether [`pass_stores`] may have a request wait.
+#[inline]
+pub(crate) fn may_hold_requests(env: &Env) -> bool {
+    let layout = env.routing.layout();
+    env.is_configuring || layout.closed().is_some() || layout.has_closed_prefix()
+}
+
 /// At the client's node: breaks with what becomes of a request that cannot be routed now.
 #[inline]
 pub(crate) fn pass_stores(
@@ -59,7 +66,7 @@ pub(crate) fn pass_stores(
 ) -> ControlFlow<Option<Outcome>> {
     let Invocation { command, args, meta, .. } = *call;
     let layout = env.routing.layout();
-    if env.is_configuring || layout.closed().is_some() || layout.has_closed_prefix() {
+    if may_hold_requests(env) {
         let mut waits = false;
         let mut is_dropped = false;
         each_use(meta.scope, meta.db, command, args, |db, command, args| {

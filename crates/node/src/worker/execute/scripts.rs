@@ -27,8 +27,7 @@ impl LocalRunner<'_> {
         let caller = meta.caller.map(|caller| self.scripts.read_caller(self.env, caller));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
         if writes_several || self.env.shared.scripts.of(self.env.index).is_transactional(args.at(1)) {
-            self.executor(meta, reply_to, |executor| executor.check(routes))?;
-            return Err(Refusal::NeedsTransaction);
+            return Err(self.refusal_of_one_step(call, routes));
         }
         let call = ScriptCall {
             command,
@@ -44,6 +43,12 @@ impl LocalRunner<'_> {
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
         self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
+    }
+
+    /// For a script that is not tried as one step: it needs a transaction, if its partitions can run anything.
+    pub(crate) fn refusal_of_one_step(&mut self, call: &Invocation<'_>, routes: &[Route]) -> Refusal {
+        let checked = self.executor(call.meta, call.reply_to, |executor| executor.check(routes));
+        checked.err().unwrap_or(Refusal::NeedsTransaction)
     }
 
     /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.

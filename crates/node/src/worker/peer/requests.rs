@@ -86,7 +86,7 @@ impl PeerLinks {
         for key in self.links.keys() {
             let Some(link) = self.links.get(key) else { continue };
             let waits = |client: u32| {
-                blocked.contains(&(Owner::Link(key), client)) || link.waiting.is_in_transaction(client)
+                blocked.contains(&(Owner::Link(key), client)) || link.waiting.in_transaction(client) > 0
             };
             let deferred = link.deferred_routes.iter().map(|(id, routes)| (*id, routes.client));
             // Only a node that numbers its clients understands `Status::Working`.

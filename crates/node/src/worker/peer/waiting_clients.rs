@@ -44,8 +44,13 @@ impl WaitingClients {
         self.counts.contains_key(&u64::from(client))
     }
 
-    pub(crate) fn is_in_transaction(&self, client: u32) -> bool {
-        self.counts.get(&u64::from(client)).is_some_and(|counts| counts.in_transactions > 0)
+    pub(crate) fn has_deferred(&self, client: u32) -> bool {
+        self.counts.get(&u64::from(client)).is_some_and(|counts| counts.deferred > 0)
+    }
+
+    /// How many requests of a client are part of a transaction.
+    pub(crate) fn in_transaction(&self, client: u32) -> u32 {
+        self.counts.get(&u64::from(client)).map_or(0, |counts| counts.in_transactions)
     }
 
     /// The requests that are part of a transaction, each with its client.

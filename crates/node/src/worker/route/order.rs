@@ -11,9 +11,10 @@
 
 use crate::admit::script_flags::may_write;
 
-use crate::base::{Counter, Queued, SlabId};
+use crate::base::{Counter, Owner, Queued, SlabId};
 use crate::shared::Destination;
 use crate::transaction::worker::Transactions;
+use crate::worker::admit::stores::may_hold_requests;
 use crate::worker::clients::back_pressure::is_backed_up;
 use crate::worker::connection::Connection;
 use crate::worker::connection::order::Grouping;
@@ -22,6 +23,7 @@ use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::request::{is_ordered, orders_by_commit};
+use crate::worker::scripts::script_of;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use stdx::PartitionId;
 
@@ -60,7 +62,8 @@ pub(crate) fn would_overtake(
     if connection.deferred > 0 {
         // Deferred commands may belong to a transaction that has not started, which this one can join.
         return connection.grouping != Grouping::Merging
-            && !(transactions.may_extend_group(conn_id, connection) && may_join(connection, command, args));
+            && !(transactions.may_extend_group(conn_id, connection) && may_join(connection, command, args))
+            && !(takes_script(transactions, conn_id, connection) && is_routable_script(env, command, args));
     }
     let is_routed =
         !matches!(command.run, Run::Session(_) | Run::Connection(_)) && connection.transaction.is_none();
@@ -135,6 +138,21 @@ fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool 
     }
 }
 
+/// Whether all deferred commands of a connection are scripts in a transaction that takes a further one.
+fn takes_script(transactions: &Transactions, conn_id: SlabId, connection: &Connection) -> bool {
+    // The keys that a script reads are tracked for one request at a time.
+    connection.session.tracking.is_none()
+        && transactions.takes_script_of((Owner::Connection(conn_id), 0), connection.deferred)
+}
+
+/// Whether it is a script that needs no wait before it is routed. After one, it could overtake the transaction.
+fn is_routable_script(env: &Env, command: &Command, args: Args<'_>) -> bool {
+    let Run::Script(scripted) = command.run else { return false };
+    !may_hold_requests(env)
+        && !env.node.serving.is_cut_off()
+        && matches!(script_of(env, scripted, args), Some(Ok(_)))
+}
+
 /// Whether it works on keys, and is neither a script nor a blocking command.
 pub(super) fn is_plain(command: &Command) -> bool {
     matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. })
@@ -162,7 +180,8 @@ pub(crate) fn must_wait(
     connection.flow.is_backed_up
         || (connection.deferred > 0
             && connection.grouping != Grouping::Merging
-            && !transactions.may_extend_group(conn_id, connection))
+            && !transactions.may_extend_group(conn_id, connection)
+            && !takes_script(transactions, conn_id, connection))
         || connection.is_saturated(env.is_over_budget)
         || (connection.in_flight > 0 && connection.in_flight_version != peers.order_version(env))
 }

@@ -16,7 +16,7 @@ use crate::worker::request::{Invocation, Meta, Outcome, only_reads, orders_by_co
 use crate::worker::route::outcome::pending_reply;
 use crate::worker::route::peer_messages::{serve_at_once, try_message};
 use crate::worker::route::run_here_for;
-use commands::{Args, Command};
+use commands::{Args, Command, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -40,7 +40,10 @@ pub(crate) fn serve_request(
         }
         Received::Command(request) => {
             // A stale read promises no order.
-            let has_turn = request.scope == Scope::Copy || has_turn(worker, link_id, routes.client);
+            let has_turn = request.scope == Scope::Copy
+                || has_turn(worker, link_id, routes.client)
+                || worker.peers.link(link_id).is_some_and(|link| !link.waiting.has_deferred(routes.client))
+                    && joins_transaction(worker, link_id, routes.client, &request);
             if has_turn && try_command(worker, link_id, &routes, &request, reply_to) {
                 return;
             }
@@ -70,6 +73,20 @@ pub(crate) fn serve_request(
 /// Whether no earlier request of this client of a link is deferred or in a transaction.
 fn has_turn(worker: &Worker, link_id: SlabId, client: u32) -> bool {
     worker.peers.link(link_id).is_none_or(|link| !link.waiting.has(client))
+}
+
+/// Whether a request is a script that can join those of its client which are in a transaction.
+pub(super) fn joins_transaction(
+    worker: &Worker,
+    link_id: SlabId,
+    client: u32,
+    request: &RequestRef<'_>,
+) -> bool {
+    let waiting = worker.peers.link(link_id).map_or(0, |link| link.waiting.in_transaction(client));
+    let command = || request.argv().next().and_then(commands::table::lookup);
+    request.scope == Scope::Keys
+        && worker.transactions.takes_script_of((Owner::Link(link_id), client), waiting)
+        && command().is_some_and(|it| matches!(it.run, Run::Script(_)))
 }
 
 /// One attempt at a command of a peer; false if it cannot run now.

@@ -1,7 +1,7 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
 use super::order::writes;
-use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
+use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo, SlabId};
 use crate::execute::ReplyRoom;
 use crate::partition::locked_out;
 use crate::shared::LARGE_BYTES;
@@ -25,7 +25,7 @@ use crate::worker::route::metadata::answer_follow;
 use crate::worker::route::notes::charge_wait;
 use crate::worker::route::order::{path_of, path_to};
 use crate::worker::route::outcome::deliver_gated;
-use crate::worker::route::peer_requests::retry_for_link;
+use crate::worker::route::peer_requests::{joins_transaction, retry_for_link};
 use crate::worker::route::site::late_refusal;
 use commands::Args;
 use smallvec::SmallVec;
@@ -51,9 +51,9 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
         }
         if let Owner::Link(link) = root.owner
-            && (blocked.contains(&client)
-                || worker.peers.link(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
+            && (blocked.contains(&client) || waits_for_transaction(worker, link, client.1, &deferred))
         {
+            blocked.insert(client);
             // Its timeout starts once the requests before it have stopped waiting for a transaction.
             deferred.deadline = worker.env.deadline_for_link();
             worker.deferred.commands.push_back(deferred);
@@ -98,6 +98,12 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             may_go.insert(client, false);
         }
     }
+}
+
+/// Whether a request of a link has to wait for an earlier one of its client that is in a transaction.
+fn waits_for_transaction(worker: &Worker, link: SlabId, client: u32, deferred: &Deferred) -> bool {
+    worker.peers.link(link).is_some_and(|link| link.waiting.in_transaction(client) > 0)
+        && !matches!(&deferred.message, Message::Command(it) if joins_transaction(worker, link, client, &it.as_ref()))
 }
 
 /// Throttles the client of a command that stays deferred if its reply has found no room.
