@@ -42,6 +42,8 @@ pub struct Engine {
     settings: Settings,
     scripts: Option<Scripts>,
     loaded: Option<Loaded>,
+    /// See [`Engine::set_checkpoint`].
+    has_checkpoint: bool,
 }
 
 /// An engine is created before the thread that owns it, so it must be `Send`.
@@ -53,7 +55,7 @@ const _: () = {
 impl Engine {
     /// An engine; allocates nothing yet.
     pub fn new(settings: Settings) -> Engine {
-        Engine { settings, scripts: None, loaded: None }
+        Engine { settings, scripts: None, loaded: None, has_checkpoint: false }
     }
 
     /// Compiles a script without running it, for SCRIPT LOAD.
@@ -98,9 +100,13 @@ impl Engine {
         arguments: &[&[u8]],
         host: &mut dyn Host,
     ) -> Result<Value, ScriptError> {
+        let has_checkpoint = self.has_checkpoint;
         let loaded = self.loaded()?;
         if !loaded.has(library) {
             loaded.load(&mut library.clone(), host)?;
+        }
+        if has_checkpoint {
+            loaded.save(library)?;
         }
         let result = loaded.call(library, function, keys, arguments, host);
         if loaded.interpreter().is_spent() {
@@ -113,6 +119,18 @@ impl Engine {
     /// [`crate::Libraries::load`] is what FUNCTION LOAD calls.
     pub(crate) fn load(&mut self, library: &mut Library, host: &mut dyn Host) -> Result<(), ScriptError> {
         self.loaded()?.load(library, host)
+    }
+
+    /// Drops the last checkpoint, and sets a new one if that `is_wanted`. The first call of each library after it
+    /// takes time in proportion to what the library keeps.
+    pub fn set_checkpoint(&mut self, is_wanted: bool) {
+        self.has_checkpoint = is_wanted;
+        self.loaded.iter_mut().for_each(Loaded::forget_saved);
+    }
+
+    /// Undoes what functions have done to the local variables of their libraries since the checkpoint.
+    pub fn roll_back(&mut self) {
+        self.loaded.iter_mut().for_each(Loaded::restore);
     }
 
     /// Unloads the libraries that are not among these.

@@ -68,6 +68,7 @@ mod arguments;
 mod base;
 mod bits;
 mod bridge;
+mod checkpoint;
 mod cjson;
 mod cmsgpack;
 mod engine;

@@ -2,8 +2,8 @@
 
 use crate::interpreter::Interpreter;
 use crate::sandbox::Kind;
-use crate::{Host, Libraries, Library, Refusal, ScriptError, Settings, Sha, functions};
-use mlua::{BString, Nil, Result};
+use crate::{Host, Libraries, Library, Refusal, ScriptError, Settings, Sha, checkpoint, functions};
+use mlua::{BString, Function, Nil, Result};
 use protocol::Value;
 use std::collections::HashMap;
 
@@ -12,11 +12,16 @@ pub(crate) struct Loaded {
     interpreter: Interpreter,
     /// Which version of each has been loaded, by its name.
     libraries: HashMap<Vec<u8>, Sha>,
+    /// Made when it is first needed.
+    saver: Option<Function>,
+    /// For the libraries that were called since the checkpoint: what restores their variables, if anything can.
+    saved: HashMap<Vec<u8>, Option<Function>>,
 }
 
 impl Loaded {
     pub(crate) fn new(settings: &Settings) -> Result<Loaded> {
-        Ok(Loaded { interpreter: Interpreter::new(settings, Kind::Functions)?, libraries: HashMap::new() })
+        let interpreter = Interpreter::new(settings, Kind::Functions)?;
+        Ok(Loaded { interpreter, libraries: HashMap::new(), saver: None, saved: HashMap::new() })
     }
 
     pub(crate) fn interpreter(&self) -> &Interpreter {
@@ -50,7 +55,40 @@ impl Loaded {
             return Err(self.interpreter.error(library.name(), &error));
         }
         self.libraries.insert(library.name().to_vec(), *library.sha());
+        self.saved.remove(library.name());
         Ok(())
+    }
+
+    /// Saves the variables of a loaded library, unless they are saved.
+    pub(crate) fn save(&mut self, library: &Library) -> std::result::Result<(), ScriptError> {
+        if !self.saved.contains_key(library.name()) {
+            let restore =
+                self.save_now(library).map_err(|error| self.interpreter.error(library.name(), &error))?;
+            self.saved.insert(library.name().to_vec(), restore);
+        }
+        Ok(())
+    }
+
+    fn save_now(&mut self, library: &Library) -> Result<Option<Function>> {
+        let Interpreter { lua, sandbox, functions, .. } = &self.interpreter;
+        let saver = match &mut self.saver {
+            Some(saver) => saver,
+            none => none.insert(checkpoint::saver(lua, &sandbox.globals)?),
+        };
+        saver.call(functions.raw_get::<mlua::Value>(BString::from(library.name()))?)
+    }
+
+    /// Gives the libraries their saved variables. One for which that is not possible is loaded again.
+    pub(crate) fn restore(&mut self) {
+        for (name, restore) in self.saved.drain() {
+            if restore.is_none_or(|restore| restore.call::<()>(()).is_err()) {
+                self.libraries.remove(&name);
+            }
+        }
+    }
+
+    pub(crate) fn forget_saved(&mut self) {
+        self.saved.clear();
     }
 
     pub(crate) fn call(

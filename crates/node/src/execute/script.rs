@@ -16,7 +16,9 @@ mod time;
 pub(crate) use self::fiber::Step;
 pub(crate) use self::reached::LockSet;
 pub(crate) use self::rules::Rules;
-pub(crate) use self::suspended::{Called, Interpreters, Question, Reserved, Start, Suspended, Verdict};
+pub(crate) use self::suspended::{
+    Called, Checkpoint, Interpreters, Question, Reserved, Start, Suspended, Verdict,
+};
 
 use self::host::ScriptHost;
 use crate::base::KeyLocation;
@@ -49,11 +51,6 @@ impl Runner {
 
     pub(crate) fn engine(&self) -> &Engine {
         &self.engine
-    }
-
-    /// The next call of a function loads its library again.
-    pub(crate) fn unload_libraries(&mut self) {
-        self.engine.keep_functions(&Libraries::new());
     }
 
     /// Runs a script, or a function of these libraries, and answers.

@@ -39,6 +39,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/scripting/src/bridge.rs",
     "crates/scripting/src/bridge/entry.rs",
     "crates/scripting/src/bridge/native.rs",
+    "crates/scripting/src/checkpoint.rs",
     "crates/stdx/src/allocator.rs",
     "crates/stdx/src/carryless.rs",
     "crates/stdx/src/clock.rs",

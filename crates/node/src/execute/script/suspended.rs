@@ -67,9 +67,9 @@ struct OwnDialect(Arc<Dialect>);
 pub(crate) struct Reserved(Stack, Box<Runner>);
 
 impl Reserved {
-    /// Makes it forget the local variables of its libraries.
-    pub(crate) fn unload_libraries(&mut self) {
-        self.1.unload_libraries();
+    /// Gives its libraries the local variables that they had at the checkpoint.
+    pub(crate) fn roll_back(&mut self) {
+        self.1.engine.roll_back();
     }
 }
 
@@ -123,6 +123,17 @@ pub(crate) struct Start {
     pub(crate) version: Version,
     /// See [`Host::random_state`].
     pub(crate) random_state: Option<u64>,
+    pub(crate) checkpoint: Checkpoint,
+}
+
+/// What [`Reserved::roll_back`] will go back to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checkpoint {
+    None,
+    /// The start of this script.
+    New,
+    /// That of the script before it in the interpreter.
+    Kept,
 }
 
 /// A script in progress.
@@ -150,7 +161,7 @@ impl Suspended {
         prepared: Prepared<'_>,
         libraries: Arc<Libraries>,
         rules: Rules,
-        Start { db, version, random_state }: Start,
+        Start { db, version, random_state, checkpoint }: Start,
         node: NodeView<'_>,
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
@@ -166,6 +177,9 @@ impl Suspended {
         let dialect =
             Arc::clone(interpreters.dialect.get_or_insert_with(|| Arc::new(OwnDialect(Arc::clone(dialect)))));
         let (stack, mut runner) = interpreters.take()?;
+        if checkpoint != Checkpoint::Kept {
+            runner.engine.set_checkpoint(checkpoint == Checkpoint::New);
+        }
         let fiber = Fiber::new(stack, move |ask| {
             let argv = argv.slices();
             let (keys, arguments) = argv.split_at(keys);

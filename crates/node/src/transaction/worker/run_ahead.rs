@@ -25,10 +25,8 @@ use std::ops::Range;
 const LOG_SHARE: u64 = 8;
 const LOG_BYTES_MIN: u64 = 16 * 1024 * 1024;
 const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// The results that a script by itself awaits before it guesses. Most need no second round of reads, and a wrong guess
-/// has a function's library loaded again.
+/// The results that a script by itself awaits before it guesses. Most need no second round of reads.
 const WAITS_OF_SCRIPT: u8 = 1;
-const WAITS_OF_FUNCTION: u8 = 3;
 /// Most bytes of log lines that wait for a round.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
@@ -111,11 +109,7 @@ pub(super) fn speculation_for(env: &Env, group: &Group) -> Option<Box<Speculatio
         return None;
     }
     let statements = || members.iter().flat_map(|it| &it.statements);
-    let waits = match (statements().count(), statements().next()?.command.run) {
-        (1, Run::Script(scripted)) if scripted.is_function() => WAITS_OF_FUNCTION,
-        (1, _) => WAITS_OF_SCRIPT,
-        _ => 0,
-    };
+    let waits = if statements().count() == 1 { WAITS_OF_SCRIPT } else { 0 };
     let bytes_max = match env.shared.memory.usage.limit() {
         0 => LOG_BYTES_MAX,
         limit => (limit / LOG_SHARE).clamp(LOG_BYTES_MIN, LOG_BYTES_MAX),
@@ -240,7 +234,7 @@ impl Transactions {
         }
         if let Some(mut interpreter) = interpreter {
             if is_tainted && !stdx::planted("keep-a-guess-in-a-library") {
-                interpreter.unload_libraries();
+                interpreter.roll_back();
             }
             self.interpreters.put_back(interpreter);
         }

@@ -6,7 +6,7 @@ use super::observation::count_call;
 use super::run_ahead::{HeldCall, Output, run_ahead};
 use super::scan_pages::{self, Page, ScanPages};
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::execute::script::{Called, Question, Start, Step, Verdict, prepare};
+use crate::execute::script::{Called, Checkpoint, Question, Start, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
 use crate::transaction::locks::Mode;
@@ -86,6 +86,11 @@ impl TransactionRunner<'_> {
         let random_state = attempt.rounds.speculation.is_some().then(|| {
             hash64(self.env.node.hash_seed() ^ u64::from(context.operation.member), &attempt.id.to_bytes())
         });
+        let checkpoint = match attempt.rounds.speculation {
+            None => Checkpoint::None,
+            Some(_) if attempt.held.is_tainted => Checkpoint::Kept,
+            Some(_) => Checkpoint::New,
+        };
         // It runs in the interpreter that was put back last.
         attempt
             .held
@@ -97,7 +102,7 @@ impl TransactionRunner<'_> {
             prepared,
             libraries,
             rules,
-            Start { db: statement.db, version: context.operation.version, random_state },
+            Start { db: statement.db, version: context.operation.version, random_state, checkpoint },
             self.env.view(),
             &mut self.transactions.interpreters,
         );

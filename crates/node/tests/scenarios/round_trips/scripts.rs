@@ -159,7 +159,7 @@ fn jobs_from_all_nodes_get_their_own_ids_through_broken_links() {
 }
 
 #[test]
-fn a_function_keeps_no_guess_in_its_library() {
+fn a_function_keeps_no_guess_in_its_library_and_loses_nothing_from_it() {
     keep_replies_in_a_library();
     assert!(fails_with("keep-a-guess-in-a-library", keep_replies_in_a_library));
 }
@@ -168,13 +168,14 @@ fn keep_replies_in_a_library() {
     let mut cluster = near(Setup::default());
     let key = cluster.key_on(2, "counter");
     let code = format!(
-        "#!lua name=kept\nlocal kept = {{}} redis.register_function('keep', function() \
-         for i = 1, 5 do local n = redis.call('INCR', '{key}') kept[i] = kept[i] or n end return kept end)"
+        "#!lua name=kept\nlocal kept, calls = {{}}, 0 redis.register_function('keep', function() calls = calls + 1 \
+         for i = 1, 3 do local n = redis.call('INCR', '{key}') kept[#kept + 1] = n end return {{calls, kept}} end)"
     );
     let client = cluster.connect(0);
     cluster.send_words(client, &[b"FUNCTION", b"LOAD", code.as_bytes()]);
     assert_eq!(text(&cluster.wait(client)), "\"kept\"");
-    cluster.check(client, "FCALL keep 0", "[(1) (2) (3) (4) (5)]");
+    cluster.check(client, "FCALL keep 0", "[(1) [(1) (2) (3)]]");
+    cluster.check(client, "FCALL keep 0", "[(2) [(1) (2) (3) (4) (5) (6)]]");
 }
 
 #[test]
