@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-const BUCKETS_PER_END: u16 = 4_096;
+const BUCKETS_PER_END: u16 = crate::wire::message::MOVER_BUCKETS / 2;
 
 /// One end of a move.
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ impl Movers {
 
     /// Adds to the `counted` buckets of one worker, or replaces them if these `are_all` that it has.
     pub(crate) fn update(&self, counted: &mut BTreeSet<u16>, buckets: &[u16], are_all: bool) {
-        let buckets = buckets.iter().copied().filter(|it| usize::from(*it) < self.counts.len());
+        let buckets = buckets.iter().copied();
         for bucket in buckets.clone().filter(|bucket| counted.insert(*bucket)) {
             self.counts[usize::from(bucket)].fetch_add(1, Relaxed);
             self.total.fetch_add(1, Relaxed);

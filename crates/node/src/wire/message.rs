@@ -127,6 +127,9 @@ pub(crate) enum Notice {
     Movers { buckets: Vec<u16>, are_all: bool },
 }
 
+/// The buckets of [`Notice::Movers`] are below this.
+pub(crate) const MOVER_BUCKETS: u16 = 8_192;
+
 /// One of the two events of the rename that has this id.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum RenameMark {

@@ -1,6 +1,8 @@
 //! Reads the message of a request frame. `None` means malformed: a field is missing, left over or invalid.
 
-use super::{Correlation, Message, Notice, Received, RenameMark, UNLESS_SET, code, subject_name};
+use super::{
+    Correlation, MOVER_BUCKETS, Message, Notice, Received, RenameMark, UNLESS_SET, code, subject_name,
+};
 use crate::base::TransactionId;
 use crate::base::channels::Channels;
 use crate::followers::wire::backup::Order;
@@ -109,7 +111,8 @@ fn decode_notice(code: u8, arguments: &[&[u8]]) -> Option<Notice> {
         }
         (code::MOVERS, [[are_all @ (0 | 1)], buckets]) => {
             let (buckets, []) = buckets.as_chunks() else { return None };
-            let buckets = buckets.iter().copied().map(u16::from_le_bytes).collect();
+            let bucket = |bytes: &[u8; 2]| Some(u16::from_le_bytes(*bytes)).filter(|it| *it < MOVER_BUCKETS);
+            let buckets = buckets.iter().map(bucket).collect::<Option<_>>()?;
             Notice::Movers { buckets, are_all: *are_all == 1 }
         }
         (code::RENAME, [[is_to @ (0 | 1), id @ ..], [db], key]) => {
