@@ -5,6 +5,7 @@
 
 mod blocked;
 mod branching;
+mod consecutive_scripts;
 mod contention;
 mod databases;
 mod every_command;
@@ -243,19 +244,29 @@ fn add_job() -> String {
     eval(body, &repeated(5, &["queue#"]))
 }
 
-fn round_trips_per_job_through_all_nodes(workers: usize) -> f64 {
+/// 30 clients add 8 jobs each, and send so many before they wait for a reply.
+fn round_trips_per_job_through_all_nodes(workers: usize, pipeline: usize) -> f64 {
     let Apart { mut cluster, round_trip } =
         Apart::new(Setup { workers, ..Setup::default() }, Duration::from_millis(20));
     cluster.run(Duration::from_millis(130));
     let began = cluster.now();
     let mut clients = Vec::new();
     for number in 0..30 {
-        clients.push(pipelines::send(&mut cluster, number % 3, &vec![add_job(); 8]));
+        clients.push((pipelines::send(&mut cluster, number % 3, &vec![add_job(); pipeline]), 0));
         cluster.run(round_trip / 10);
     }
-    for client in clients {
-        assert_eq!(pipelines::replies(&mut cluster, client, 8), ["nil"; 8]);
-    }
+    cluster.until("all jobs", |cluster| {
+        for (client, answered) in &mut clients {
+            while let Some(reply) = cluster.reply(*client) {
+                assert_eq!(text(&reply), "nil");
+                *answered += 1;
+                if *answered + pipeline <= 8 {
+                    cluster.send(*client, &add_job());
+                }
+            }
+        }
+        clients.iter().all(|(_, answered)| *answered == 8)
+    });
     cluster.now().since(began).div_duration_f64(round_trip) / 240.0
 }
 
@@ -263,8 +274,10 @@ fn round_trips_per_job_through_all_nodes(workers: usize) -> f64 {
 #[test]
 fn scripts_that_add_jobs_through_all_nodes() {
     let test = || {
-        let per_job = [1, 2].map(round_trips_per_job_through_all_nodes);
-        assert!(per_job[0] < 0.33 && per_job[1] < 0.8, "{per_job:?} round trips for a job");
+        for pipeline in [8, 1] {
+            let per_job = [1, 2].map(|workers| round_trips_per_job_through_all_nodes(workers, pipeline));
+            assert!(per_job[0] < 0.33 && per_job[1] < 0.8, "{per_job:?} round trips for a job");
+        }
     };
     test();
     assert!(fails_with("coordinate-hot-keys-everywhere", test));

@@ -40,6 +40,8 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
     // Per client: whether its commands may proceed in this pass.
     let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
     let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
+    // The clients of which a command has become a transaction: the timeouts of those behind it begin again.
+    let mut advancing: HashSet<(Owner, u32)> = HashSet::new();
     let mut replied: HashMap<Owner, usize> = HashMap::new();
     for _ in 0..worker.deferred.commands.len() {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
@@ -72,7 +74,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             && !worker.clients.is_barred(root.owner, root.slot)
             && !would_overtake_again(&worker.clients, &worker.env, &worker.peers, &deferred);
         *goes = *goes && !worker.clients.awaits_room(&worker.env, root);
-        if !*goes && worker.clients.is_throttled(root) {
+        if !*goes && (worker.clients.is_throttled(root) || advancing.contains(&client)) {
             // It waits for its own client, not for the cluster.
             deferred.deadline = worker.env.deadline();
         }
@@ -80,7 +82,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             worker.deferred.commands.push_back(deferred);
             continue;
         }
-        let count = worker.deferred.commands.len();
+        let (count, transactions) = (worker.deferred.commands.len(), worker.transactions.count());
         let reply_bytes = replied.entry(root.owner).or_default();
         let kept = retry(worker, deferred, reply_bytes);
         let room = std::mem::take(&mut worker.queues.reply_room);
@@ -89,6 +91,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             note_room(worker, root, room);
             worker.deferred.commands.push_back(deferred);
         }
+        advancing.extend((worker.transactions.count() > transactions).then_some(client));
         if worker.deferred.commands.len() > count {
             // It, or one of its parts, is deferred: nothing may overtake it.
             may_go.insert(client, false);
