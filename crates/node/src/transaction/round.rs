@@ -58,8 +58,9 @@ impl Participant {
 pub(crate) struct Rounds {
     pub(crate) participants: Vec<Participant>,
     results: Vec<Vec<u8>>,
-    /// Rounds that have been sent.
+    /// Rounds that have been sent, and those of them that this node could not answer at once.
     pub(crate) sent: u32,
+    pub(crate) awaited: u32,
     pub(crate) has_writes: bool,
     pub(crate) has_messages: bool,
     /// Every participant has to be below `maxmemory`.
@@ -206,8 +207,8 @@ impl Rounds {
     pub(crate) fn flush(&mut self, has_ended: bool, base: Operation) -> bool {
         let Some(speculation) = &mut self.speculation else { return has_ended };
         let is_last = has_ended && speculation.finish();
-        if speculation.take_undo() {
-            for participant in 0..self.participants.len() {
+        for participant in 0..self.participants.len() {
+            if self.speculation.as_mut().is_some_and(|it| it.take_undo(participant)) {
                 self.push_blind(participant, Operation { action: Action::Undo, ..base }, &[b""]);
             }
         }

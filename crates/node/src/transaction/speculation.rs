@@ -7,10 +7,10 @@
 //!     |                            v
 //!     |       plan again on the true results --> the same operations: go on, or commit
 //!     |                            | another operation
-//!     +-- the participants undo all, keep their locks, and get the operations again
+//!     +-- its participant undoes all, keeps its locks, and gets its operations again
 //! ```
 //! Each plan from the start is a *run*. The participants execute every operation. What commits is a run that has made
-//! exactly the operations since their last undo, and has seen their true results. So a [prediction](predictor) decides
+//! exactly the operations of each since its last undo, and has seen their true results. So a [prediction](predictor) decides
 //! only how many rounds that takes, and the [`budget`] how much work it may waste. Neither reads a clock.
 
 mod budget;
@@ -25,6 +25,7 @@ use super::message::{Action, SKIPPED, digest_in_any_order, digest_of};
 use super::round::Slot;
 use super::timers::{Spent, Timer};
 use crate::base::{Argv, ArgvIter};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use stdx::{NodeId, Wall, planted};
@@ -152,6 +153,16 @@ impl Logged {
     }
 }
 
+/// What is known of one participant.
+#[derive(Default)]
+struct Share {
+    is_here: bool,
+    /// What it has run for the former run, and the present one has yet to make.
+    ahead: VecDeque<Logged>,
+    /// It has run operations that are no longer in the log.
+    needs_undo: bool,
+}
+
 fn is_error(result: &[u8]) -> bool {
     result.starts_with(b"-")
 }
@@ -159,18 +170,22 @@ fn is_error(result: &[u8]) -> bool {
 /// The log of an attempt's operations, and what its present run has assumed of them.
 pub(crate) struct Speculation {
     me: NodeId,
+    /// The operations of the present run.
     log: Vec<Logged>,
-    /// How many of them the present run has made. It is replaying the others.
-    made: usize,
-    /// How many of the first have run.
+    shares: Vec<Share>,
+    /// How many of them are pending. None before `executed` is, and none for this node before `executed_here`.
+    pending: usize,
     executed: usize,
-    /// The participants have run operations that are no longer in the log.
-    needs_undo: bool,
-    /// Some pending operation is for another node.
+    executed_here: usize,
+    /// How many of them the run had made at its last round.
+    made_before_round: usize,
+    /// Some pending operation, or undo, is for another node.
     has_remote: bool,
     pending_bytes: usize,
     /// Rounds are under way until no operation is pending.
     is_sending: bool,
+    /// The next round, or the one under way, is for this node alone. It leaves the assumptions about others open.
+    is_round_here: bool,
     has_assumptions: bool,
     has_ever_assumed: bool,
     first_wrong: Option<usize>,
@@ -192,12 +207,15 @@ impl Speculation {
         Speculation {
             me,
             log: Vec::new(),
-            made: 0,
+            shares: Vec::new(),
+            pending: 0,
             executed: 0,
-            needs_undo: false,
+            executed_here: 0,
+            made_before_round: 0,
             has_remote: false,
             pending_bytes: 0,
             is_sending: false,
+            is_round_here: false,
             has_assumptions: false,
             has_ever_assumed: false,
             first_wrong: None,
@@ -227,22 +245,22 @@ impl Speculation {
         }
         let mut encoded = Argv::default();
         operation.encode(arguments, &mut encoded);
-        let at = self.made;
-        let is_same = |it: &Logged| it.participant == participant && *it.encoded == *encoded.bytes;
-        let is_replay = self.log.get(at).is_some_and(is_same);
-        if !is_replay {
-            self.diverge();
+        if self.shares.len() <= participant {
+            self.shares.resize_with(participant + 1, Share::default);
         }
-        self.made += 1;
+        let share = &mut self.shares[participant];
+        share.is_here = node == self.me;
+        let replayed = share.ahead.pop_front_if(|it| *it.encoded == *encoded.bytes);
         self.budget.work(1);
-        let (names, prediction) = self.predictor.step(planned, at);
-        if is_replay {
-            let logged = &mut self.log[at];
-            (logged.slot, logged.timer, logged.assumed) = (slot, timer, None);
+        let (names, prediction) = self.predictor.step(planned, self.log.len());
+        if let Some(logged) = replayed {
+            self.log.push(Logged { names, slot, timer, assumed: None, ..logged });
+            let logged = self.log.last()?;
             let result = logged.result().expect("a new run begins only when all have run");
             self.predictor.see(names, result);
             return Some((result, logged.spent));
         }
+        self.diverge(participant);
         let logged = Logged {
             encoded: Box::from(&*encoded.bytes),
             participant,
@@ -256,50 +274,62 @@ impl Speculation {
         };
         self.has_remote |= node != self.me;
         self.bytes += logged.log_bytes();
-        self.pending_bytes += logged.round_bytes();
+        (self.pending, self.pending_bytes) = (self.pending + 1, self.pending_bytes + logged.round_bytes());
         self.log.push(logged);
         None
     }
 
-    /// If the log has operations that the run has not made, the participants undo all, and get those of the run again.
-    fn diverge(&mut self) {
-        if self.made == self.log.len() {
+    /// If a participant has run operations that the run has not made, it undoes all, and gets those of the run again.
+    fn diverge(&mut self, participant: usize) {
+        let share = &mut self.shares[participant];
+        if share.ahead.is_empty() {
             return;
         }
-        self.bytes -= self.log.drain(self.made..).map(|it| it.log_bytes()).sum::<usize>();
-        for logged in &mut self.log {
+        self.bytes -= share.ahead.drain(..).map(|it| it.log_bytes()).sum::<usize>();
+        for (at, logged) in self.log.iter_mut().enumerate().filter(|(_, it)| it.participant == participant) {
+            // A command that waited for another participant has taken this result since, and freed its slot.
+            if at < self.made_before_round && logged.slot.take().is_some() {
+                logged.assumed = Some(Need::Result);
+            }
             logged.outcome = Outcome::Pending(logged.result().cloned().map(Prediction::exact));
             self.has_assumptions |= logged.assumed.is_some();
-            self.pending_bytes += logged.round_bytes();
+            (self.pending, self.pending_bytes) =
+                (self.pending + 1, self.pending_bytes + logged.round_bytes());
         }
-        (self.executed, self.needs_undo, self.has_remote) = (0, true, true);
+        (self.executed, self.executed_here, share.needs_undo) = (0, 0, true);
+        self.has_remote |= !share.is_here;
+    }
+
+    /// No further operation of the former run will be made again.
+    fn diverge_all(&mut self) {
+        (0..self.shares.len()).for_each(|participant| self.diverge(participant));
     }
 
     /// The place of the next operation.
     pub(super) fn mark(&self) -> usize {
-        self.made
+        self.log.len()
     }
 
     /// Like [`Speculation::mark`], but earlier marks are of no more use.
     pub(super) fn begin_command(&mut self) -> usize {
         if (!self.is_whole || self.bytes > self.bytes_max)
             && !self.has_pending()
-            && self.made == self.log.len()
+            && self.shares.iter().all(|it| it.ahead.is_empty())
         {
             self.drop_log();
         }
-        self.made
+        self.log.len()
     }
 
     fn drop_log(&mut self) {
         self.log.clear();
         self.predictor.forget();
-        (self.made, self.executed, self.bytes, self.is_whole) = (0, 0, 0, false);
+        (self.executed, self.executed_here, self.bytes, self.is_whole) = (0, 0, 0, false);
     }
 
     /// Before something that must not be repeated: rules out a further run. False if a round has to come first.
     pub(crate) fn end_runs(&mut self) -> bool {
-        self.diverge();
+        self.diverge_all();
         if !self.has_pending() {
             self.drop_log();
             self.takes_risks = false;
@@ -310,7 +340,7 @@ impl Speculation {
     /// Lets the run go on without a round, as far as it needs the operations from `mark` on. Puts what it is to see
     /// into `results`. Returns what it has assumed, or `None` if it has to wait.
     pub(super) fn assume(&mut self, mark: usize, need: Need, results: &mut [Vec<u8>]) -> Option<Need> {
-        let mut wanted = self.log[mark..self.made].iter().filter(|it| it.slot.is_some());
+        let mut wanted = self.log[mark..].iter().filter(|it| it.slot.is_some());
         let may_fail = wanted.clone().any(|it| it.result().is_some_and(|result| is_error(result)));
         let need = if may_fail { Need::Result } else { need };
         let is_pending = wanted.any(Logged::is_pending);
@@ -320,7 +350,7 @@ impl Speculation {
         if is_pending && need == Need::Result {
             self.predict(mark)?;
         }
-        for logged in &mut self.log[mark..self.made] {
+        for logged in &mut self.log[mark..] {
             let Some(slot) = logged.slot.take() else { continue };
             logged.assumed = Some(need);
             if let (Outcome::Pending(Some(prediction)), Need::Result) = (&logged.outcome, need) {
@@ -344,17 +374,22 @@ impl Speculation {
             }
             Outcome::Known(_) => true,
         };
-        if self.log[mark..self.made].iter().all(is_certain) {
+        if self.log[mark..].iter().all(is_certain) {
             return Some(());
         }
         // A round within this node costs less than a wrong guess.
+        let mut awaited = self.log[mark..].iter().filter(|it| it.slot.is_some() && it.is_pending());
+        if self.has_remote && awaited.all(|it| self.shares[it.participant].is_here) {
+            self.is_round_here = true;
+            return None;
+        }
         if !(self.has_remote
             && (self.is_whole || self.budget.has_been_right_for_long())
             && self.budget.may_guess())
         {
             return None;
         }
-        for (at, logged) in (mark..).zip(&mut self.log[mark..self.made]) {
+        for (at, logged) in (mark..).zip(&mut self.log[mark..]) {
             if let (Outcome::Pending(prediction @ None), Some(_)) = (&mut logged.outcome, logged.slot) {
                 let (operation, arguments) = Operation::decode(&mut ArgvIter { bytes: &logged.encoded })?;
                 let result =
@@ -373,7 +408,7 @@ impl Speculation {
     }
 
     fn has_pending(&self) -> bool {
-        self.needs_undo || self.executed < self.made
+        self.pending > 0 || self.shares.iter().any(|it| it.needs_undo)
     }
 
     /// Whether the run has to stop for a round.
@@ -384,7 +419,7 @@ impl Speculation {
     }
 
     fn fits_one_round(&self) -> bool {
-        self.made.saturating_sub(self.executed) < ROUND_OPERATIONS_MAX && self.pending_bytes < ROUND_BYTES_MAX
+        self.pending < ROUND_OPERATIONS_MAX && self.pending_bytes < ROUND_BYTES_MAX
     }
 
     /// Whether the run relies on something that no round has confirmed yet.
@@ -417,31 +452,42 @@ impl Speculation {
 
     /// The run has ended. Returns whether all that is pending may go with the last round.
     pub(super) fn finish(&mut self) -> bool {
-        self.diverge();
+        self.diverge_all();
         self.fits_one_round()
             && !self.budget.has_open_guess()
             && !self.predictor.has_mixed_orders()
             && (self.can_expect || !self.has_assumptions)
     }
 
-    /// Whether the next round has to begin with an undo.
-    pub(super) fn take_undo(&mut self) -> bool {
-        self.is_sending |= self.needs_undo;
-        std::mem::take(&mut self.needs_undo)
+    /// Whether a participant has to begin the next round with an undo.
+    pub(super) fn take_undo(&mut self, participant: usize) -> bool {
+        let share = self.shares.get_mut(participant).filter(|it| it.is_here || !self.is_round_here);
+        let needs_undo = share.is_some_and(|share| std::mem::take(&mut share.needs_undo));
+        self.is_sending |= needs_undo;
+        needs_undo
     }
 
     /// Hands out the operations of the next round.
     pub(super) fn send(&mut self, is_last: bool, mut out: impl FnMut(Outgoing<'_>)) {
-        if self.executed >= self.made {
+        self.made_before_round = self.log.len();
+        if self.pending == 0 {
             return;
         }
-        if !is_last && self.is_whole {
-            self.predictor.fetch_copies(self.executed, &mut out);
+        if !is_last && self.is_whole && !self.is_round_here {
+            let is_unchanged = |participant: usize, first_write: Option<usize>| {
+                self.shares[participant].ahead.is_empty()
+                    && first_write.is_none_or(|at| self.log[at].is_pending())
+            };
+            self.predictor.fetch_copies(self.pending == self.log.len(), is_unchanged, &mut out);
         }
         self.is_sending = true;
         let mut bytes = 0;
-        let pending = self.log.iter().enumerate().skip(self.executed).filter(|(_, it)| it.is_pending());
-        for (at, logged) in pending.take(ROUND_OPERATIONS_MAX) {
+        let first = if self.is_round_here { self.executed_here } else { self.executed };
+        let is_due =
+            |it: &Logged| it.is_pending() && (!self.is_round_here || self.shares[it.participant].is_here);
+        for (at, logged) in
+            (first..).zip(&self.log[first..]).filter(|(_, it)| is_due(it)).take(ROUND_OPERATIONS_MAX)
+        {
             let &Logged { ref encoded, participant, timer, member, .. } = logged;
             out(Outgoing { participant, encoded, purpose: Purpose::Logged(at), timer, member });
             bytes += logged.round_bytes();
@@ -474,6 +520,7 @@ impl Speculation {
             Purpose::Logged(at) => at,
         };
         let logged = &mut self.log[at];
+        (self.pending, self.pending_bytes) = (self.pending - 1, self.pending_bytes - logged.round_bytes());
         let foreseen = logged.result().filter(|it| ***it == *result).cloned().or_else(|| {
             logged.exact_prediction().filter(|seen| self.predictor.keeps_order_of(seen, result)).cloned()
         });
@@ -494,9 +541,18 @@ impl Speculation {
         logged.slot.take()
     }
 
-    /// Judges the run after a round; `None` if that had no part in the speculation.
+    /// Judges the run after a round; `None` if that has settled nothing.
     pub(crate) fn review(&mut self) -> Option<Review> {
         if !self.is_sending {
+            return None;
+        }
+        let is_done_here = |it: &&Logged| !it.is_pending() || !self.shares[it.participant].is_here;
+        self.executed_here += self.log[self.executed_here..].iter().take_while(is_done_here).count();
+        if std::mem::take(&mut self.is_round_here)
+            && self.executed_here == self.log.len()
+            && self.first_wrong.is_none()
+        {
+            self.is_sending = false;
             return None;
         }
         self.executed += self.log[self.executed..].iter().take_while(|it| !it.is_pending()).count();
@@ -507,8 +563,7 @@ impl Speculation {
                 Review::Incomplete
             });
         }
-        (self.is_sending, self.has_assumptions, self.has_remote, self.pending_bytes) =
-            (false, false, false, 0);
+        (self.is_sending, self.has_assumptions, self.has_remote) = (false, false, false);
         if self.predictor.has_mixed_orders() {
             return Some(Review::Failed);
         }
@@ -521,7 +576,10 @@ impl Speculation {
         }
         self.budget.run_again(wrong as u64);
         self.predictor.run_again();
-        self.made = 0;
+        for logged in self.log.drain(..).rev() {
+            self.shares[logged.participant].ahead.push_front(logged);
+        }
+        (self.executed, self.executed_here, self.made_before_round) = (0, 0, 0);
         Some(Review::Wrong)
     }
 }

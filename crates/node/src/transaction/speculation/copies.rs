@@ -90,7 +90,11 @@ impl Copies {
     }
 
     /// Hands out the fetches of the missing copies whose keys are unchanged at their primaries.
-    pub(super) fn fetch(&self, is_unchanged: impl Fn(u64) -> bool, out: &mut impl FnMut(Outgoing<'_>)) {
+    pub(super) fn fetch(
+        &self,
+        is_unchanged: impl Fn(usize, u64) -> bool,
+        out: &mut impl FnMut(Outgoing<'_>),
+    ) {
         let mut room = BYTES_MAX.saturating_sub(self.fetched_bytes);
         for (number, wanted) in self.wanted.iter().enumerate() {
             let allowed =
@@ -100,7 +104,7 @@ impl Copies {
                 Some(Fetched::Large(bytes)) if bytes <= allowed => bytes,
                 _ => continue,
             };
-            if bytes_max <= room && is_unchanged(wanted.hash) {
+            if bytes_max <= room && is_unchanged(wanted.participant, wanted.hash) {
                 room -= bytes_max;
                 let mut encoded = Argv::default();
                 wanted.fetch.encode(&[b"FETCH", &wanted.key, &bytes_max.to_le_bytes()], &mut encoded);

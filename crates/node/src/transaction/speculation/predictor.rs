@@ -236,10 +236,19 @@ impl Predictor {
         self.exact.insert(names.in_history, Arc::clone(result)).is_none()
     }
 
-    /// Hands out the fetches of the wanted keys that the first `executed` operations have not written.
-    pub(super) fn fetch_copies(&mut self, executed: usize, out: &mut impl FnMut(Outgoing<'_>)) {
-        if self.writes_to_all_keys == 0 || executed == 0 {
-            self.copies.fetch(|hash| self.written.get(&hash).is_none_or(|it| it.first >= executed), out);
+    /// Hands out the fetches of the wanted keys that are as they were before the transaction. `is_unchanged` tells
+    /// that from a key's participant and the place of its first write in the log.
+    pub(super) fn fetch_copies(
+        &self,
+        is_all_pending: bool,
+        is_unchanged: impl Fn(usize, Option<usize>) -> bool,
+        out: &mut impl FnMut(Outgoing<'_>),
+    ) {
+        if self.writes_to_all_keys == 0 || is_all_pending {
+            self.copies.fetch(
+                |participant, hash| is_unchanged(participant, self.written.get(&hash).map(|it| it.first)),
+                out,
+            );
         }
     }
 

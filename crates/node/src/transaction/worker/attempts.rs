@@ -4,9 +4,7 @@ use super::forwarded::{is_given_up, needs_completions, push_completions};
 use super::observation::{count_call, sample_prefix};
 use super::sending::next_heartbeat;
 use crate::base::errors::CANNOT_PERSIST;
-use crate::base::{
-    CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId,
-};
+use crate::base::{CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::partition::{Blocker, locked_out};
 use crate::transaction::Rounds;
@@ -317,6 +315,7 @@ impl TransactionRunner<'_> {
             }
         }
         self.env.stat(Counter::TransactionRounds, 1);
+        group.attempt.rounds.awaited += 1;
         group.attempt.rounds.round_sent();
         Turn::Wait(Phase::Round)
     }
@@ -392,40 +391,6 @@ impl TransactionRunner<'_> {
             self.send_commit(group, replies);
         }
         Turn::Ended
-    }
-
-    /// Tells the participants to commit. The `replies` go out when they have.
-    fn send_commit(&mut self, group: &Group, replies: Vec<(ReplyTo, Delivery)>) {
-        let Attempt { id, rounds, .. } = &group.attempt;
-        let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
-        let partitions = rounds.partitions().collect();
-        self.send_ending(group, rounds, header, Commit { id: *id, partitions, replies });
-    }
-
-    fn send_ending(&mut self, group: &Group, rounds: &Rounds, header: Header, then: Commit) {
-        let then = Then::Commit(then);
-        let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
-        let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
-        for (part, participant) in (0..).zip(&rounds.participants) {
-            let argv = header.message();
-            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
-            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
-            self.send_message(
-                participant.node,
-                smallvec::SmallVec::from_slice(&participant.routes),
-                argv,
-                reply_to,
-            );
-        }
-    }
-
-    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
-    pub(crate) fn commit_ended(&mut self, commit: Commit, responses: &[Vec<u8>]) {
-        let Commit { id, partitions, replies } = commit;
-        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
-            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
-        }
-        self.queues.deliveries.extend(replies);
     }
 
     fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {

@@ -98,12 +98,17 @@ pub(crate) struct Attempt {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Effort {
     pub(crate) rounds: u32,
+    pub(crate) awaited_rounds: u32,
     pub(crate) script_time: Duration,
 }
 
 impl Attempt {
     pub(crate) fn effort(&self) -> Effort {
-        Effort { rounds: self.rounds.sent, script_time: self.script_time }
+        Effort {
+            rounds: self.rounds.sent,
+            awaited_rounds: self.rounds.awaited,
+            script_time: self.script_time,
+        }
     }
 }
 

@@ -47,7 +47,7 @@ impl TransactionRunner<'_> {
     pub(super) fn count_prefix(&mut self, group: &Group) {
         let sample = group.attempt.rounds.common_prefix.as_ref().filter(|_| self.env.routing.has_partners());
         let Some(rule) = sample.and_then(|it| it.rule()) else { return };
-        let rounds = SAMPLE_PERIOD * u64::from(group.attempt.rounds.sent);
+        let rounds = SAMPLE_PERIOD * u64::from(group.attempt.rounds.awaited);
         let Owner::Link(inbound) = self.fan_outs.root(group.members[0].reply_to).owner else {
             return self.env.shared.telemetry.delays.lock().add_rounds(rule, rounds);
         };

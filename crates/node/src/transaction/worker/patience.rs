@@ -21,7 +21,7 @@ pub(super) fn shared(env: &Env) -> Duration {
 
 /// Whether the scripts of an attempt have taken long `since` some point, by their own doing and not by waiting.
 pub(super) fn is_long(env: &Env, attempt: &Attempt, since: Effort) -> bool {
-    let has_many_rounds = attempt.rounds.sent - since.rounds > SHARED_ROUND_TRIPS;
+    let has_many_rounds = attempt.rounds.awaited - since.awaited_rounds > SHARED_ROUND_TRIPS;
     !attempt.script_time.is_zero()
         && env.now.since(attempt.began_at) > shared(env)
         && (has_many_rounds || attempt.script_time.saturating_sub(since.script_time) > shared(env) / 2)

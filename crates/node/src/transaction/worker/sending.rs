@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Mono, NodeId};
 
-use crate::base::{Argv, Delivery, ReplyTo, TRY_AGAIN};
+use crate::base::{Argv, Delivery, Owner, ReplyTo, TRY_AGAIN};
 use crate::transaction::Rounds;
 use crate::transaction::locks::Activity;
-use crate::transaction::message::Header;
+use crate::transaction::message::{Header, Kind, Response};
 use crate::transaction::worker::TransactionRunner;
 use crate::transaction::worker::group::{Attempt, Group};
 use crate::wire::{Message, Route};
 use crate::worker::env::Env;
+use crate::worker::fan_out::then::{Commit, Then};
+use crate::worker::notify::tracking::Part;
 
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 
@@ -22,6 +25,35 @@ pub(super) fn next_heartbeat(env: &Env) -> Mono {
 }
 
 impl TransactionRunner<'_> {
+    /// Tells the participants to commit. The `replies` go out when they have.
+    pub(super) fn send_commit(&mut self, group: &Group, replies: Vec<(ReplyTo, Delivery)>) {
+        let Attempt { id, rounds, .. } = &group.attempt;
+        let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
+        let partitions = rounds.partitions().collect();
+        self.send_ending(group, rounds, header, Commit { id: *id, partitions, replies });
+    }
+
+    pub(super) fn send_ending(&mut self, group: &Group, rounds: &Rounds, header: Header, then: Commit) {
+        let then = Then::Commit(then);
+        let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
+        let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
+        for (part, participant) in (0..).zip(&rounds.participants) {
+            let argv = header.message();
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
+            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
+            self.send_message(participant.node, SmallVec::from_slice(&participant.routes), argv, reply_to);
+        }
+    }
+
+    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
+    pub(crate) fn commit_ended(&mut self, commit: Commit, responses: &[Vec<u8>]) {
+        let Commit { id, partitions, replies } = commit;
+        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
+            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
+        }
+        self.queues.deliveries.extend(replies);
+    }
+
     /// Sends heartbeats, so that the participants of a long transaction do not presume its coordinator dead.
     pub(super) fn send_heartbeats(&mut self) {
         for key in self.transactions.groups.keys() {

@@ -208,9 +208,12 @@ fn draws_are_the_same_in_each_run_and_fair() {
         let mut apart = Apart::far();
         let set = apart.cluster.key_on(1, "set");
         apart.within(2, &[vec![format!("SADD {set} 0 1 2")]]);
-        let body = "for i = 1, 60 do redis.call('INCR', 'n' .. redis.call('SRANDMEMBER', KEYS[1])) end";
+        // Another node coordinates. The second counter is with the set, so a wrong guess has the draws undone.
+        let keys = [apart.cluster.key_on(0, "unused"), set];
+        let body = "for i = 1, 60 do local n = redis.call('SRANDMEMBER', KEYS[2]) \
+                    redis.call('INCR', 'n' .. n) redis.call('INCR', '{' .. KEYS[2] .. '}' .. n) end";
         for _ in 0..10 {
-            apart.within(14, &[vec![eval(body, std::slice::from_ref(&set))]]);
+            apart.within(14, &[vec![eval(body, &keys)]]);
         }
         let counts = numbers(&run(&mut apart.cluster, &["MGET n0 n1 n2".to_owned()])[0]);
         assert!(
