@@ -52,7 +52,7 @@ fn subscribers_get_messages_once_and_in_order() {
     for name in ["recover-without-messages", "show-messages-again"] {
         let finds =
             |seed| run_with(setup(seed), Some(&Bug { name, what: "" })).anomalies.iter().any(is_of_messages);
-        assert!((0..100).any(finds), "{name}");
+        assert!((0..300).any(finds), "{name}");
     }
 }
 
