@@ -12,7 +12,7 @@ use crate::transaction::locks::Mode;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
-use crate::transaction::worker::member::Member;
+use crate::transaction::worker::member::{Member, Progress};
 use crate::transaction::worker::run_ahead::Held;
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
@@ -20,8 +20,7 @@ use crate::wire::publications::PublicationId;
 use crate::worker::env::Env;
 use smallvec::SmallVec;
 use std::time::Duration;
-use stdx::Mono;
-use stdx::NodeId;
+use stdx::{Mono, NodeId, planted};
 
 /// Most requests of a group.
 const MEMBERS_MAX: usize = 128;
@@ -316,6 +315,10 @@ impl Group {
     /// Leaves the requests from this one on to a later transaction.
     pub(crate) fn cut(&mut self, at: usize) {
         let mut rest = self.members.split_off(at.clamp(1, self.members.len()));
+        // An earlier run of this attempt may have come further.
+        for member in rest.iter_mut().filter(|_| !planted("cut-off-a-request-that-has-begun")) {
+            member.progress = Progress::default();
+        }
         rest.append(&mut self.rest);
         self.rest = rest;
     }

@@ -215,3 +215,28 @@ fn fields_and_values_have_one_order_although_an_undo_changes_it() {
         assert_eq!(apart.rounds_of(vec![eval(body, &keys)]).1, "(1)");
     });
 }
+
+/// The first run guesses that the lists are empty, and so comes to the MULTI. The true one is long, and commits without it.
+#[test]
+fn a_request_that_only_an_earlier_run_has_reached_begins_anew() {
+    guards_against(&["cut-off-a-request-that-has-begun"], || {
+        let mut apart = Apart::far();
+        let (shared, other) = (apart.cluster.key_on(1, "shared"), apart.cluster.key_on(2, "other"));
+        let chains = Vec::from_iter((0..3).map(|chain| {
+            Vec::from_iter(
+                (0..12).map(|link| apart.cluster.key_on(1 + link % 2, &format!("{chain}:{link}:"))),
+            )
+        }));
+        let links =
+            chains.iter().flat_map(|keys| keys.windows(2)).map(|it| format!("SET {} {}", it[0], it[1]));
+        apart.within(4, &[links.collect()]);
+        let body = "redis.call('INCR', KEYS[1]) local key, n = KEYS[3], 0 \
+        while key do key, n = redis.call('GET', key), n + 1 end return n";
+        let scripts =
+            chains.iter().map(|keys| vec![eval(body, &[shared.clone(), other.clone(), keys[0].clone()])]);
+        let counters = multi(vec![format!("INCR {shared}"), format!("INCR {other}")]);
+        let replies = apart.count(&Vec::from_iter(scripts.chain([counters])), 100).unwrap().replies;
+        let last = Vec::from_iter(replies.iter().map(|it| text(it.last().unwrap())));
+        assert_eq!(last, ["(12)", "(12)", "(12)", "[(4) (1)]"]);
+    });
+}
