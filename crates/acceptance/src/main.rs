@@ -72,7 +72,10 @@ fn run_all(scenarios: &[&Scenario], context: &Context) -> ExitCode {
     for scenario in scenarios {
         println!("== {}: {}", scenario.name, scenario.what);
         let started = Instant::now();
-        let report = (scenario.run)(context).unwrap_or_else(|error| Report::broken(&error.to_string()));
+        let mut report = (scenario.run)(context).unwrap_or_else(|error| Report::broken(&error.to_string()));
+        for panic in harness::panics::take() {
+            report.require("no node panics", false, panic);
+        }
         for row in report.rows() {
             println!("   {row}");
         }

@@ -305,14 +305,16 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        let mut has_panicked = std::thread::panicking();
         for node in &mut self.nodes {
             if let Err(error) = node.kill() {
                 eprintln!("{}: {error}", node.address.name);
             }
             node.machine = None;
+            has_panicked |= crate::panics::collect(&node.address.name, &node.log());
         }
         // Keep the logs after a panic: they explain it.
-        if !std::thread::panicking()
+        if !has_panicked
             && std::env::var_os("ACCEPTANCE_KEEP_LOGS").is_none()
             && let Err(error) = fs::remove_dir_all(&self.dir)
         {
@@ -468,8 +470,12 @@ impl Node {
         self.dir.join("log")
     }
 
+    fn log(&self) -> String {
+        fs::read_to_string(self.log_path()).unwrap_or_else(|error| error.to_string())
+    }
+
     fn log_tail(&self) -> String {
-        let text = fs::read_to_string(self.log_path()).unwrap_or_else(|error| error.to_string());
+        let text = self.log();
         let lines: Vec<&str> = text.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n    ");
         format!("  {} log:\n    {tail}\n", self.address.name)

@@ -23,6 +23,7 @@ pub mod load;
 pub mod machine;
 pub mod multi_key;
 pub mod network;
+pub mod panics;
 pub mod placement;
 pub mod ports;
 pub mod processors;
