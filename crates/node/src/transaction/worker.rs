@@ -2,12 +2,12 @@
 
 mod attempts;
 mod completions;
-mod consecutive_scripts;
 mod contended;
 mod early_locks;
 mod execution;
 mod forwarded;
 mod group;
+mod joinable;
 mod keyless;
 mod member;
 mod observation;
@@ -64,9 +64,7 @@ pub(crate) struct Transactions {
     paused: HashMap<ReplyTo, SlabId>,
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
-    /// The one that the next requests of a connection's pipeline may join, and how many have joined.
-    by_connection: HashMap<SlabId, (SlabId, u32), BuildHasherDefault<IdHasher>>,
-    consecutive_scripts: consecutive_scripts::ConsecutiveScripts,
+    joinable: joinable::Joinable,
     interpreters: Interpreters,
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
@@ -141,8 +139,7 @@ impl Transactions {
             yielded: VecDeque::new(),
             paused: HashMap::new(),
             by_key: HashMap::default(),
-            by_connection: HashMap::default(),
-            consecutive_scripts: consecutive_scripts::ConsecutiveScripts::default(),
+            joinable: joinable::Joinable::default(),
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
             contended: contended::ContendedKeys::default(),

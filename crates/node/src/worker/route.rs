@@ -218,7 +218,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
 #[inline]
 fn follows_script(worker: &Worker, call: &Invocation<'_>, client_number: u32) -> bool {
     matches!((call.meta.scope, call.command.run), (Scope::Keys, Run::Script(_)))
-        && worker.transactions.group_for_script_of((call.reply_to.owner, client_number)).is_some()
+        && worker.transactions.has_group_for_script_of((call.reply_to.owner, client_number))
 }
 
 /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.

@@ -72,7 +72,7 @@ impl TransactionRunner<'_> {
 
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
-        self.transactions.close_group(key, &group);
+        self.transactions.joinable.close(key, &group);
         if group.is_rest && group.started_at.is_none() {
             // The scripts before them may have taken any time.
             let scripts = group.members.iter_mut().filter(|it| it.is_script());

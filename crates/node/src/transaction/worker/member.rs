@@ -9,7 +9,7 @@ use crate::transaction::multi::is_publish;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
-use crate::transaction::worker::consecutive_scripts::Client;
+use crate::transaction::worker::joinable::Client;
 use crate::transaction::worker::scripts::Script;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::users::script_caller::CallerDescription;

@@ -1,12 +1,11 @@
 //! Which transaction a request joins, and when that starts: see [`crate::transaction::worker::group`].
 
-use crate::base::{Counter, Owner, SlabId};
+use crate::base::{Counter, SlabId};
 use crate::partition::Refusal;
 use crate::transaction::worker::group::{Group, Phase};
 use crate::transaction::worker::member::Member;
 use crate::transaction::worker::patience;
 use crate::transaction::worker::{TransactionRunner, Transactions};
-use crate::worker::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::request::{Invocation, Outcome, refuse};
 use commands::Args;
@@ -89,22 +88,6 @@ impl TransactionRunner<'_> {
 }
 
 impl Transactions {
-    /// Whether the next request of a connection may join the transaction of those before it.
-    pub(crate) fn has_open_group(&self, connection: SlabId) -> bool {
-        self.open_group_of(connection).is_some()
-    }
-
-    /// The command that begins that transaction.
-    pub(crate) fn first_of_open_group(&self, connection: SlabId) -> Option<&'static commands::Command> {
-        Some(self.group(self.open_group_of(connection)?)?.members[0].command)
-    }
-
-    /// Like `has_open_group`, and all deferred commands of the connection are in that transaction.
-    pub(crate) fn may_extend_group(&self, conn_id: SlabId, connection: &Connection) -> bool {
-        let joined = self.by_connection.get(&conn_id).map(|(_, joined)| *joined);
-        joined == Some(connection.deferred) && self.has_open_group(conn_id)
-    }
-
     /// Whether any begins with a script.
     pub(crate) fn have_scripts(&self) -> bool {
         self.groups
@@ -130,11 +113,6 @@ impl Transactions {
             .any(|member| member.uses_database(db))
     }
 
-    fn open_group_of(&self, connection: SlabId) -> Option<SlabId> {
-        let (key, _) = *self.by_connection.get(&connection)?;
-        self.group(key).is_some_and(Group::is_open).then_some(key)
-    }
-
     pub(super) fn group(&self, key: SlabId) -> Option<&Group> {
         self.groups.get(key)?.as_deref()
     }
@@ -146,8 +124,6 @@ impl Transactions {
     pub(super) fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
         let is_apart = member.goes_first() || member.pipelined.is_some();
         let keys = if is_apart { SmallVec::new() } else { keys_of(env, &member) };
-        let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
-        let leads_pipeline = !member.has_scripts() || member.pipelined.is_some();
         let mut others: SmallVec<[SlabId; 4]> =
             keys.iter().filter_map(|key| self.by_key.get(key).copied()).collect();
         others.sort_unstable_by_key(|key| self.group(*key).map(|group| group.number));
@@ -156,11 +132,7 @@ impl Transactions {
             .iter()
             .copied()
             .rfind(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
-        let script_of = member.is_script().then(|| member.client());
-        let joined = match script_of {
-            Some(client) => self.group_for_script_of(client),
-            None => connection.and_then(|connection| self.open_group_of(connection)),
-        };
+        let joined = self.group_to_join(&member);
         let key = match joined.or(shared).and_then(|key| Some((key, self.group_mut(key)?))) {
             Some((key, group)) => {
                 group.add(member);
@@ -179,24 +151,13 @@ impl Transactions {
             .into_iter()
             .filter(|_| !planted("start-beside-a-predecessor"))
             .for_each(|other| self.follow(key, other));
-        let transactions = &mut *self;
-        if let Some(Some(group)) = transactions.groups.get_mut(key) {
-            group.needs_locks |= needs_locks;
-            if env.memory.store_limits.exist() {
-                group.fit_into(env.routing.map.stores());
-            }
-            group
-                .keys
-                .extend(keys.into_iter().filter(|hash| transactions.by_key.insert(*hash, key) != Some(key)));
+        let Some(Some(group)) = self.groups.get_mut(key) else { return };
+        group.needs_locks |= needs_locks;
+        if env.memory.store_limits.exist() {
+            group.fit_into(env.routing.map.stores());
         }
-        script_of
-            .into_iter()
-            .for_each(|client| transactions.consecutive_scripts.note_joined(env, client, key));
-        let Some(connection) = connection else { return };
-        let before = transactions.by_connection.remove(&connection).filter(|(other, _)| *other == key);
-        if leads_pipeline {
-            transactions.by_connection.insert(connection, (key, before.map_or(0, |(_, joined)| joined) + 1));
-        }
+        group.keys.extend(keys.into_iter().filter(|hash| self.by_key.insert(*hash, key) != Some(key)));
+        group.members.last().into_iter().for_each(|member| self.joinable.note_joined(env, member, key));
     }
 
     /// Makes a transaction wait for another on one of its keys, if that is earlier and writes.
@@ -240,18 +201,6 @@ impl Transactions {
                     (successor.predecessors == 0 && !successor.members[0].may_share()).then_some(key),
                 );
                 self.ready.push_back(key);
-            }
-        }
-    }
-
-    /// A transaction takes no more requests.
-    pub(super) fn close_group(&mut self, key: SlabId, group: &Group) {
-        self.consecutive_scripts.close(key, &group.members);
-        for member in &group.members {
-            if let Owner::Connection(connection) = member.reply_to.owner
-                && self.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)
-            {
-                self.by_connection.remove(&connection);
             }
         }
     }
