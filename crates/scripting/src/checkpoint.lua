@@ -1,6 +1,6 @@
 -- Saves all that can be reached from a value: the fields and metatables of tables, and the upvalues of functions.
--- Returns a function that puts it back, or nothing if a coroutine is among it.
-local next, type, get_upvalue, set_upvalue, get_metatable, set_metatable = ...
+-- Returns a function that puts it back, or nothing if there is a coroutine or more than `values_max` values.
+local values_max, next, type, get_upvalue, set_upvalue, get_metatable, set_metatable = ...
 
 local function restore(copies, metatables)
     for value, copy in next, copies do
@@ -19,7 +19,7 @@ local function restore(copies, metatables)
 end
 
 return function(root)
-    local copies, metatables, pending, count = {}, {}, {}, 0
+    local copies, metatables, pending, count, left = {}, {}, {}, 0, values_max
     local function visit(value)
         local kind = type(value)
         if (kind == "table" or kind == "function" or kind == "thread") and not copies[value] then
@@ -36,13 +36,17 @@ return function(root)
         if kind == "thread" then
             return
         elseif kind == "table" then
-            for key, field in next, value do copy[visit(key)] = visit(field) end
+            for key, field in next, value do
+                copy[visit(key)], left = visit(field), left - 1
+                if left < 0 then return end
+            end
             metatables[value] = visit(get_metatable(value))
         else
             local at, upvalue, exists = 1, get_upvalue(value, 1)
             while exists do
                 copy[at] = visit(upvalue)
-                at = at + 1
+                at, left = at + 1, left - 1
+                if left < 0 then return end
                 upvalue, exists = get_upvalue(value, at)
             end
         end

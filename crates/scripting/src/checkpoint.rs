@@ -7,6 +7,8 @@ use mlua::{Function, Lua, Result, Table};
 use std::ffi::c_int;
 
 const CODE: &str = include_str!("checkpoint.lua");
+/// Most fields and upvalues that are saved. Each transaction that calls the library pays for them.
+const VALUES_MAX: u32 = 10_000;
 
 /// The function of `checkpoint.lua`, for an interpreter with these globals.
 pub(crate) fn saver(lua: &Lua, globals: &Table) -> Result<Function> {
@@ -16,6 +18,7 @@ pub(crate) fn saver(lua: &Lua, globals: &Table) -> Result<Function> {
     let (upvalues, metatables) =
         ((native(get_upvalue)?, native(set_upvalue)?), (native(get_metatable)?, native(set_metatable)?));
     lua.load(CODE).set_name("=(checkpoint)").call((
+        VALUES_MAX,
         next,
         kind,
         upvalues.0,

@@ -105,8 +105,8 @@ impl Engine {
         if !loaded.has(library) {
             loaded.load(&mut library.clone(), host)?;
         }
-        if has_checkpoint {
-            loaded.save(library)?;
+        if has_checkpoint && !loaded.save(library) && !host.rule_out_roll_back() {
+            return Err(ScriptError::new("ERR the function was given up"));
         }
         let result = loaded.call(library, function, keys, arguments, host);
         if loaded.interpreter().is_spent() {
@@ -122,7 +122,7 @@ impl Engine {
     }
 
     /// Drops the last checkpoint, and sets a new one if that `is_wanted`. The first call of each library after it
-    /// takes time in proportion to what the library keeps.
+    /// saves its variables, or else calls [`Host::rule_out_roll_back`].
     pub fn set_checkpoint(&mut self, is_wanted: bool) {
         self.has_checkpoint = is_wanted;
         self.loaded.iter_mut().for_each(Loaded::forget_saved);

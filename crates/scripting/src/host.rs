@@ -65,6 +65,12 @@ pub trait Host {
         false
     }
 
+    /// Asked before a function whose changes to its library's variables [`crate::Engine::roll_back`] would not undo.
+    /// If the answer is false, the function does not run.
+    fn rule_out_roll_back(&mut self) -> bool {
+        true
+    }
+
     /// Where `math.random` begins, for a run that must be repeatable. Otherwise it goes on from the last run.
     fn random_state(&self) -> Option<u64> {
         None

@@ -5,7 +5,7 @@ use crate::sandbox::Kind;
 use crate::{Host, Libraries, Library, Refusal, ScriptError, Settings, Sha, checkpoint, functions};
 use mlua::{BString, Function, Nil, Result};
 use protocol::Value;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// Libraries of which this thread can call functions.
 pub(crate) struct Loaded {
@@ -14,14 +14,17 @@ pub(crate) struct Loaded {
     libraries: HashMap<Vec<u8>, Sha>,
     /// Made when it is first needed.
     saver: Option<Function>,
-    /// For the libraries that were called since the checkpoint: what restores their variables, if anything can.
-    saved: HashMap<Vec<u8>, Option<Function>>,
+    /// For the libraries that were called since the checkpoint: what restores their variables.
+    saved: HashMap<Vec<u8>, Function>,
+    /// Those whose variables could not be saved once. They are not tried again.
+    unsaved: HashSet<Vec<u8>>,
 }
 
 impl Loaded {
     pub(crate) fn new(settings: &Settings) -> Result<Loaded> {
         let interpreter = Interpreter::new(settings, Kind::Functions)?;
-        Ok(Loaded { interpreter, libraries: HashMap::new(), saver: None, saved: HashMap::new() })
+        let (libraries, saved, unsaved) = Default::default();
+        Ok(Loaded { interpreter, libraries, saver: None, saved, unsaved })
     }
 
     pub(crate) fn interpreter(&self) -> &Interpreter {
@@ -41,6 +44,7 @@ impl Loaded {
             // If the removal fails, the library stays listed and can still be loaded again.
             is_there || functions.raw_set(BString::from(name.as_slice()), Nil).is_err()
         });
+        self.unsaved.retain(|name| self.libraries.contains_key(name));
     }
 
     /// Runs the library's code and records its functions in `library`, replacing any other loaded version.
@@ -56,17 +60,21 @@ impl Loaded {
         }
         self.libraries.insert(library.name().to_vec(), *library.sha());
         self.saved.remove(library.name());
+        self.unsaved.remove(library.name());
         Ok(())
     }
 
-    /// Saves the variables of a loaded library, unless they are saved.
-    pub(crate) fn save(&mut self, library: &Library) -> std::result::Result<(), ScriptError> {
-        if !self.saved.contains_key(library.name()) {
-            let restore =
-                self.save_now(library).map_err(|error| self.interpreter.error(library.name(), &error))?;
-            self.saved.insert(library.name().to_vec(), restore);
+    /// Saves the variables of a loaded library, unless they are saved. False if that is not possible.
+    pub(crate) fn save(&mut self, library: &Library) -> bool {
+        let name = library.name();
+        if !self.saved.contains_key(name) && !self.unsaved.contains(name) {
+            // An error means that the interpreter has no memory for the copy.
+            match self.save_now(library) {
+                Ok(Some(restore)) => drop(self.saved.insert(name.to_vec(), restore)),
+                Ok(None) | Err(_) => drop(self.unsaved.insert(name.to_vec())),
+            }
         }
-        Ok(())
+        self.saved.contains_key(name)
     }
 
     fn save_now(&mut self, library: &Library) -> Result<Option<Function>> {
@@ -78,10 +86,10 @@ impl Loaded {
         saver.call(functions.raw_get::<mlua::Value>(BString::from(library.name()))?)
     }
 
-    /// Gives the libraries their saved variables. One for which that is not possible is loaded again.
+    /// Gives the libraries their saved variables. One that runs out of memory for that is loaded again.
     pub(crate) fn restore(&mut self) {
         for (name, restore) in self.saved.drain() {
-            if restore.is_none_or(|restore| restore.call::<()>(()).is_err()) {
+            if restore.call::<()>(()).is_err() {
                 self.libraries.remove(&name);
             }
         }

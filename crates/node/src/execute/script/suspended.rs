@@ -39,6 +39,8 @@ pub(crate) enum Question {
     Tick,
     /// A line for the log, which is answered like a tick.
     Log(Level, Vec<u8>),
+    /// See [`Host::rule_out_roll_back`]. It is answered like a tick.
+    NoRollBack,
 }
 
 pub(crate) use scripting::Tick as Verdict;
@@ -308,6 +310,10 @@ impl Host for Asking<'_> {
 
     fn tick(&mut self) -> Tick {
         if let Some(Answer::Tick(tick)) = self.ask(Question::Tick) { tick } else { Tick::Kill }
+    }
+
+    fn rule_out_roll_back(&mut self) -> bool {
+        self.ask(Question::NoRollBack).is_some()
     }
 
     fn random_state(&self) -> Option<u64> {

@@ -24,8 +24,8 @@ use crate::worker::env::Env;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
 use std::time::Duration;
-use stdx::Mono;
 use stdx::hash::hash64;
+use stdx::{Mono, planted};
 
 /// Longest run time of a transaction's scripts, excluding waits for other nodes; then they are rolled back.
 const RUN_MAX: Duration = Duration::from_secs(60);
@@ -43,8 +43,8 @@ pub(crate) struct Script {
     pub(super) suspended: Suspended,
     /// A call that waits for a round, and how far it has come.
     waiting: Option<(Call, Next)>,
-    /// A call that begins after the next round.
-    postponed: Option<Called>,
+    /// What is answered after the next round.
+    postponed: Option<Question>,
     pages: Option<Box<ScanPages>>,
 }
 
@@ -165,8 +165,8 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<Vec<u8>, Pause> {
         let began = self.env.now;
-        if let Some(called) = script.postponed.take() {
-            self.begin_call(script, called, attempt, context)?;
+        if let Some(question) = script.postponed.take() {
+            self.answer(script, question, attempt, context)?;
         } else if let Some((call, next)) = script.waiting.take() {
             self.resume_call(script, call, next, attempt, context)?;
         }
@@ -189,20 +189,10 @@ impl TransactionRunner<'_> {
             if is_tick || self.env.now.since(suspended.began_at) > INLINE_MAX {
                 self.judge(suspended, statement, is_tick && script_time > RUN_MAX, context);
             }
-            match question {
-                Question::Tick => {
-                    // A wrong guess may have led it into an endless loop.
-                    attempt.rounds.speculation.iter_mut().for_each(|it| it.work(OPERATIONS_PER_TICK));
-                    suspended.answer_tick();
-                }
-                Question::Log(level, text) => {
-                    let is_assumed = attempt.rounds.has_assumptions();
-                    attempt.held.output(self.env, self.queues, Output::Line(level, text), is_assumed);
-                    suspended.answer_tick();
-                }
-                Question::Call(_) if suspended.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
-                Question::Call(called) => self.begin_call(script, called, attempt, context)?,
+            if matches!(question, Question::Call(_)) && suspended.verdict == Verdict::Kill {
+                return Ok(KILLED.to_vec());
             }
+            self.answer(script, question, attempt, context)?;
             if is_tick
                 && !attempt.has_named_locks
                 && self.env.routing.orders_time()
@@ -215,6 +205,35 @@ impl TransactionRunner<'_> {
                 return Err(Pause::Yield);
             }
         }
+    }
+
+    fn answer(
+        &mut self,
+        script: &mut Script,
+        question: Question,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        match question {
+            Question::Call(called) => return self.begin_call(script, called, attempt, context),
+            // A wrong guess may have led it into an endless loop.
+            Question::Tick => {
+                attempt.rounds.speculation.iter_mut().for_each(|it| it.work(OPERATIONS_PER_TICK))
+            }
+            Question::Log(level, text) => {
+                let is_assumed = attempt.rounds.has_assumptions();
+                attempt.held.output(self.env, self.queues, Output::Line(level, text), is_assumed);
+            }
+            Question::NoRollBack if planted("guess-for-a-library-that-cannot-be-saved") => {}
+            Question::NoRollBack => {
+                if attempt.rounds.speculation.as_mut().is_some_and(|it| !it.end_runs()) {
+                    script.postponed = Some(question);
+                    return Err(Pause::Round);
+                }
+            }
+        }
+        script.suspended.answer_tick();
+        Ok(())
     }
 
     /// Decides whether a script that has run for a while may go on.
@@ -267,7 +286,7 @@ impl TransactionRunner<'_> {
         }
         drop(argv);
         let Some(script_time_us) = self.may_begin(command, attempt, context) else {
-            script.postponed = Some(called);
+            script.postponed = Some(Question::Call(called));
             return Err(Pause::Round);
         };
         self.run_call(script, command, called, script_time_us, attempt, context)

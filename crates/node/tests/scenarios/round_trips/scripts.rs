@@ -179,6 +179,29 @@ fn keep_replies_in_a_library() {
 }
 
 #[test]
+fn a_function_whose_library_keeps_a_coroutine_is_given_no_guess() {
+    stdx::planted::guards_against(&["guess-for-a-library-that-cannot-be-saved"], || {
+        let mut cluster = near(Setup { workers: 1, ..Setup::default() });
+        let (key, other) = (cluster.key_on(2, "counter"), cluster.key_on(1, "k"));
+        let code = format!(
+            "#!lua name=kept\nlocal add redis.register_function('begin', function() redis.call('INCR', '{key}') \
+             add = coroutine.wrap(function(sum) while true do sum = sum + coroutine.yield(sum) end end) end) \
+             redis.register_function('add', function() \
+             for i = 1, 3 do add(redis.call('INCR', '{key}')) end return add(0) end)"
+        );
+        let client = cluster.connect(0);
+        cluster.send_words(client, &[b"FUNCTION", b"LOAD", code.as_bytes()]);
+        assert_eq!(text(&cluster.wait(client)), "\"kept\"");
+        cluster.check(client, &format!("FCALL begin 2 {key} {other}"), "nil");
+        cluster.check(client, &format!("FCALL add 2 {key} {other}"), "(9)");
+        // The script before it has to run again, and the function still runs once.
+        let guessing = eval("redis.call('GET', KEYS[1]) return redis.call('INCR', KEYS[1])", &[key, other]);
+        let lines = ["MULTI".to_owned(), guessing, "FCALL add 0".to_owned(), "EXEC".to_owned()];
+        assert_eq!(run(&mut cluster, &lines)[3], "[(5) (30)]");
+    });
+}
+
+#[test]
 fn a_script_waits_only_for_the_replies_that_it_uses() {
     let mut apart = Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(20));
     let [first, second] = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
