@@ -18,7 +18,10 @@ use crate::worker::env::Env;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
-use stdx::{Mono, Wall};
+use stdx::{Mono, Wall, planted};
+
+/// Once the replies of scripts that share a transaction have so many bytes, it takes no further script.
+const REPLIES_BYTES_MAX: usize = 1024 * 1024;
 
 /// Why planning has stopped.
 pub(crate) enum Pause {
@@ -115,6 +118,7 @@ impl TransactionRunner<'_> {
             attempt.at += 1;
             if !attempt.script_time.is_zero() {
                 attempt.before_member = attempt.effort();
+                attempt.reply_bytes += member.known_reply_bytes();
                 if should_commit_early(self.env, attempt) && member.pipelined.is_none() {
                     break;
                 }
@@ -185,9 +189,10 @@ impl TransactionRunner<'_> {
     }
 }
 
-/// Whether the requests so far have taken so long that the others are left to a later transaction.
+/// Whether the requests so far have taken so much time or memory that the others are left to a later transaction.
 fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
-    patience::is_long(env, attempt, Effort::default()) && !attempt.rounds.has_open_guess()
+    attempt.reply_bytes > REPLIES_BYTES_MAX && !planted("hold-the-replies-of-all-scripts")
+        || patience::is_long(env, attempt, Effort::default()) && !attempt.rounds.has_open_guess()
 }
 
 /// Checks memory, and queues the comparison of the watched keys.

@@ -76,6 +76,8 @@ pub(crate) struct Attempt {
     /// The request that is being planned, and what those before it have taken.
     pub(crate) at: usize,
     pub(crate) before_member: Effort,
+    /// The replies of those, from the first script on.
+    pub(crate) reply_bytes: usize,
     /// The locks that it takes before it plans on.
     pub(crate) early_locks: Option<EarlyLocks>,
     /// It has locked all keys that its requests name.

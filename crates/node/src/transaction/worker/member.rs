@@ -273,6 +273,15 @@ impl Member {
         self.statements.iter().map(|it| it.argv.len_bytes()).sum()
     }
 
+    /// Bytes of the answers that it has.
+    pub(crate) fn known_reply_bytes(&self) -> usize {
+        self.progress
+            .answers
+            .iter()
+            .map(|it| if let Answer::Known(bytes) = it { bytes.len() } else { 0 })
+            .sum()
+    }
+
     pub(crate) fn awaits_results(&self) -> bool {
         !self.progress.answers.iter().all(|answer| matches!(answer, Answer::Known(_)))
     }

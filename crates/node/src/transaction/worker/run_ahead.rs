@@ -218,7 +218,7 @@ impl TransactionRunner<'_> {
         group.members.iter_mut().for_each(Member::run_again);
         attempt.rounds.run_again(attempt.clocks.is_some());
         attempt.script_clock.iter_mut().for_each(|clock| clock.run_again());
-        (attempt.at, attempt.published) = Default::default();
+        (attempt.at, attempt.reply_bytes, attempt.published) = Default::default();
         Ok(())
     }
 }

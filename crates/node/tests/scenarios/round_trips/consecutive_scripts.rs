@@ -31,6 +31,23 @@ fn a_hundred_take_a_few_round_trips_through_any_node() {
 }
 
 #[test]
+fn large_replies_are_not_held_all_at_once() {
+    stdx::planted::guards_against(&["hold-the-replies-of-all-scripts"], || {
+        let Apart { mut cluster, .. } = Apart::far();
+        let keys = [1, 2].map(|node| cluster.key_on(node, "k"));
+        let body = "return string.rep('x', 600000) .. redis.call('INCR', KEYS[1])";
+        let client = send(&mut cluster, 0, &vec![eval(body, &keys); 12]);
+        let began = cluster.now();
+        let times = Vec::from_iter((1..=12).map(|number| {
+            assert!(text(&cluster.wait(client)).ends_with(&format!("x{number}\"")));
+            cluster.now().since(began)
+        }));
+        // Each transaction takes at least a round trip.
+        assert!(times.windows(3).all(|it| it[2] - it[0] >= Duration::from_millis(20)), "{times:?}");
+    });
+}
+
+#[test]
 fn a_script_that_is_killed_takes_no_other_with_it() {
     for client_at in [0, 1] {
         let mut cluster = near(Setup::default());
