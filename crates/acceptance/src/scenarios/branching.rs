@@ -150,3 +150,23 @@ impl Case {
         Err(format!("{seen}, not {expected}, for the user {}: {command} {library}", self.user).into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_text_of_an_error_may_differ() {
+        let (case, calls) = (Case::of(Way::Alone, 1), [words("EVAL x 0")]);
+        let error = |text: &str| Value::Error(text.into());
+        let is_same = |ours, theirs| case.expect(&calls, &[ours], &[theirs]).is_ok();
+        assert!(
+            is_same(error("ERR one"), error("ERR other")) && is_same(Value::Integer(1), Value::Integer(1))
+        );
+        assert!(!is_same(Value::Integer(1), Value::Integer(2)));
+        assert!(!is_same(error("ERR one"), error("WRONGTYPE one")));
+        assert!(
+            !is_same(error("ERR one"), Value::Integer(1)) && !is_same(Value::Integer(1), error("ERR one"))
+        );
+    }
+}

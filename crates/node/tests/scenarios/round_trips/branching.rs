@@ -240,3 +240,37 @@ fn a_request_that_only_an_earlier_run_has_reached_begins_anew() {
         assert_eq!(last, ["(12)", "(12)", "(12)", "[(4) (1)]"]);
     });
 }
+
+/// In the second run, MGET has its result from node 1 at once and waits for node 0. Then node 1 has to undo all.
+#[test]
+fn a_result_is_taken_again_by_a_command_that_waits_for_another_node() {
+    guards_against(&["keep-a-freed-slot"], || {
+        let mut apart = Apart::quick();
+        let keys = [1, 0].map(|node| apart.cluster.key_on(node, "k"));
+        apart.within(4, &[vec![format!("MSET {} 5 {{{}}}6 six", keys[0], keys[1])]]);
+        let body = "local old = redis.call('GET', KEYS[1]) local n = redis.call('INCR', KEYS[1]) \
+            local both = redis.call('MGET', KEYS[1], '{' .. KEYS[2] .. '}' .. n) \
+            redis.call('SET', KEYS[1], n * 2) return both";
+        assert_eq!(apart.rounds_of(vec![eval(body, &keys)]).1, "[\"6\" \"six\"]");
+        assert_eq!(apart.rounds_of(vec![format!("GET {}", keys[0])]).1, "\"12\"");
+    });
+}
+
+#[test]
+fn a_monitor_is_shown_each_call_once_and_only_its_first_megabyte_runs_ahead() {
+    let rounds = [100, 40_000].map(|bytes| {
+        let mut apart = Apart::quick();
+        let keys = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
+        let monitor = apart.cluster.connect(0);
+        apart.cluster.check(monitor, "MONITOR", "OK");
+        let body = format!(
+            "local n for i = 1, 60 do n = redis.call('HSETNX', KEYS[1], i, string.rep('x', {bytes})) end return n"
+        );
+        let (rounds, reply) = apart.rounds_of(vec![eval(&body, &keys)]);
+        apart.cluster.run(Duration::from_millis(100));
+        let lines = Vec::from_iter(std::iter::from_fn(|| apart.cluster.reply(monitor)).map(|it| text(&it)));
+        assert_eq!((&*reply, lines.iter().filter(|it| it.contains("lua]")).count()), ("(1)", 60));
+        rounds
+    });
+    assert!(rounds[0] <= 4 && (30..=45).contains(&rounds[1]), "{rounds:?}");
+}
