@@ -80,6 +80,11 @@ impl LazyFreeThread {
         memory.lazyfreed = self.progress.freed_objects.load(Ordering::Relaxed);
     }
 
+    /// Bytes of the values that it has not finished freeing.
+    pub(crate) fn given_bytes(&self) -> u64 {
+        self.progress.given_bytes.load(Ordering::Acquire)
+    }
+
     /// Bytes that it has yet to free; for a moment it may say more.
     pub(crate) fn pending_bytes(&self) -> u64 {
         let Progress { given_bytes, place, counted_bytes, .. } = &*self.progress;

@@ -1,5 +1,7 @@
 //! The process around the node: directives, secrets and its use of memory and CPU time.
 
+mod cluster_facts;
+
 use crate::background::BackgroundThread;
 use crate::lazy_free::LazyFreeThread;
 use crate::server::redis_data;
@@ -13,7 +15,6 @@ use commands::stores::definition::StoreLine;
 use commands::stream::idempotence::IdempotenceLimits;
 use config::redis_only::{self, Verdict};
 use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
-use control::Control;
 use durability::{Persistence, SaveScope};
 use net::io::{self, Backend};
 use net::tls::Tls;
@@ -26,37 +27,8 @@ use std::time::Duration;
 use stdx::NodeId;
 use store::Garbage;
 
+pub use self::cluster_facts::ClusterFacts;
 pub use process::usage::{Allocator, processor_time, resident_bytes};
-
-/// What the control plane adds to INFO, and its view of members.
-pub trait ClusterFacts: Send + Sync {
-    /// Raft and gossip fields of INFO.
-    fn complete_info(&self, info: &mut InfoData);
-    /// What gossip thinks of a member.
-    fn health(&self, node: NodeId) -> NodeHealth;
-    /// Proposes a change of users or libraries.
-    fn propose(&self, command: MapCommand, answer: ProposalAnswer);
-}
-
-impl ClusterFacts for Control {
-    fn complete_info(&self, info: &mut InfoData) {
-        let raft = self.raft_status();
-        info.hypercache.raft_term = raft.term;
-        info.hypercache.raft_leader = self.status().leader.unwrap_or_default();
-        let now = self.own_stats();
-        info.stats.ops_per_sec = now.ops_per_second.round() as u64;
-        info.stats.input_bytes_per_sec = now.input_bytes_per_second;
-        info.stats.output_bytes_per_sec = now.output_bytes_per_second;
-    }
-
-    fn health(&self, node: NodeId) -> NodeHealth {
-        Control::health(self, node)
-    }
-
-    fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
-        Control::propose(self, command, answer);
-    }
-}
 
 /// Addresses in force after binding.
 #[derive(Clone, Copy, Debug)]
@@ -529,6 +501,10 @@ impl Platform for ServerPlatform {
         self.discarded.pending_bytes()
     }
 
+    fn discarded_whole_bytes(&self) -> u64 {
+        self.discarded.given_bytes()
+    }
+
     fn yield_to_freeing(&self) {
         LazyFreeThread::give_way();
     }
@@ -561,6 +537,10 @@ impl Platform for ServerPlatform {
 
     fn purge_before_burst(&self, limit: u64) {
         process::memory_thread::purge_before_burst(self.allocator, limit);
+    }
+
+    fn has_idle_pages(&self, limit: u64) -> bool {
+        process::memory_thread::has_idle_pages(self.allocator, limit)
     }
 
     fn release_block(&self, block: Vec<u8>) {

@@ -55,11 +55,15 @@ pub fn purge_soon() {
     IS_PURGE_WANTED.store(true, Ordering::Relaxed);
 }
 
-/// Purges on the calling thread, which is about to allocate faster than the memory thread could react, if the
-/// process is near `limit` and much of that is not in use.
-pub fn purge_before_burst(allocator: Allocator, limit: u64) {
+/// Whether the process is near `limit`, and much of that is not in use.
+pub fn has_idle_pages(allocator: Allocator, limit: u64) -> bool {
     let idle_max = limit / IDLE_SHARE;
-    if limit > 0 && resident_bytes() > (limit - idle_max).max(allocator.used_bytes() + idle_max) {
+    limit > 0 && resident_bytes() > (limit - idle_max).max(allocator.used_bytes() + idle_max)
+}
+
+/// Purges those on the calling thread, which is about to allocate faster than the memory thread could react.
+pub fn purge_before_burst(allocator: Allocator, limit: u64) {
+    if has_idle_pages(allocator, limit) {
         allocator.purge();
     }
 }

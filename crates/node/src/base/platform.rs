@@ -135,6 +135,12 @@ pub trait Platform: Send + Sync {
     fn discarded_bytes(&self) -> u64 {
         0
     }
+
+    /// Like [`Platform::discarded_bytes`], but a value counts whole until its last block is freed. Until then its
+    /// pages may all be resident.
+    fn discarded_whole_bytes(&self) -> u64 {
+        self.discarded_bytes()
+    }
     /// Briefly yields the processor to the lazy-free thread.
     fn yield_to_freeing(&self) {}
     /// This node has evicted a key. The simulator's checkers need to know, to tell that from a loss.
@@ -151,6 +157,10 @@ pub trait Platform: Send + Sync {
     fn end_rest(&self) {}
     /// Purges now, if a burst of allocations on top of the free pages could exceed `limit`.
     fn purge_before_burst(&self, _limit: u64) {}
+    /// Whether it could. Pages that another thread has allocated stay until that thread purges.
+    fn has_idle_pages(&self, _limit: u64) -> bool {
+        false
+    }
     /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
     fn release_thread_memory(&self) {}
     /// Frees a block, and gives its pages back to the system without waiting for a purge.

@@ -85,6 +85,8 @@ impl Executor<'_> {
         };
         let route = step.route(self.lock_of(part.key).0).ok_or(UNAVAILABLE)?;
         let id = step.header.id;
+        self.await_freeing(step)?;
+        self.await_purge(step)?;
         let Some(bytes_max) =
             self.beside_branch(step, route, |it, step, state| it.room_for_result(step, state, part))?
         else {
@@ -94,8 +96,6 @@ impl Executor<'_> {
             append_tail(b"", &mut step.out);
             return Ok(());
         };
-        // The result is not in the data heap, so it cannot reuse the pages of a value that was just deleted.
-        self.shared.node.platform.purge_before_burst(self.shared.memory.usage.limit());
         let mut ran = None;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
             let Some(at) = states.iter().position(|(partition, _)| *partition == route.partition) else {
@@ -147,7 +147,6 @@ impl Executor<'_> {
         state: &mut State,
         part: Part<'_>,
     ) -> Result<Option<u64>, Stop> {
-        self.await_freeing(step)?;
         let Some(bytes) = step.shortage.result_bytes else { return Ok(Some(self.workspace_room_at_hand())) };
         let held = state.workspace(step.header.id, part.name).ok_or(UNAVAILABLE)?.reserved_bytes();
         let fits = self.fits_in_workspace(step, held, Need { bytes, ..part.need })?;
