@@ -218,7 +218,7 @@ impl TransactionRunner<'_> {
             Question::Call(called) => return self.begin_call(script, called, attempt, context),
             // A wrong guess may have led it into an endless loop.
             Question::Tick => {
-                attempt.rounds.speculation.iter_mut().for_each(|it| it.work(OPERATIONS_PER_TICK))
+                attempt.rounds.speculation.iter_mut().for_each(|it| it.work(OPERATIONS_PER_TICK));
             }
             Question::Log(level, text) => {
                 let is_assumed = attempt.rounds.has_assumptions();
