@@ -15,9 +15,11 @@
 
 mod budget;
 mod copies;
+mod earlier;
 mod predictor;
 
 pub(crate) use self::budget::Budget;
+pub(crate) use self::earlier::EarlierResults;
 
 use self::predictor::{Names, Prediction, Predictor};
 use super::Operation;
@@ -53,6 +55,7 @@ pub(crate) struct Setup {
     pub(crate) takes_risks: bool,
     /// For each request, the first one of the same user. Empty if no user is restricted.
     pub(crate) users: Vec<u16>,
+    pub(crate) earlier: EarlierResults,
 }
 
 /// How much of a result its consumer looks at.
@@ -203,7 +206,7 @@ pub(crate) struct Speculation {
 
 impl Speculation {
     pub(crate) fn new(setup: Setup) -> Speculation {
-        let Setup { me, hash_seed, wall, budget, bytes_max, can_expect, takes_risks, users } = setup;
+        let Setup { me, hash_seed, wall, budget, bytes_max, can_expect, takes_risks, users, earlier } = setup;
         Speculation {
             me,
             log: Vec::new(),
@@ -226,8 +229,13 @@ impl Speculation {
             can_expect: can_expect && takes_risks,
             takes_risks,
             budget,
-            predictor: Predictor::new(hash_seed, wall, users),
+            predictor: Predictor::new(hash_seed, wall, users, earlier),
         }
+    }
+
+    /// What the next attempt of its requests may guess.
+    pub(crate) fn into_results(self) -> EarlierResults {
+        self.predictor.into_results()
     }
 
     /// Whether operations with this action go through the log. The others only concern locks, or the commit.

@@ -3,12 +3,12 @@
 //! 1. The same operation after the same writes to its keys, in an earlier run. Its keys have been locked since, and
 //!    the attempt has one time, so this is *exact*. The others are guesses.
 //! 2. The operation's own handler on [copies](super::copies) of its keys.
-//! 3. The same operation after other writes.
+//! 3. The same operation in an [earlier attempt](super::earlier), or after other writes.
 //! 4. The latest operation of the same command and user.
 //! 5. What a read answers if its keys are missing, and what most writes answer.
 
 use super::copies::Copies;
-use super::{Outgoing, Planned, is_error};
+use super::{EarlierResults, Outgoing, Planned, is_error};
 use crate::base::IdHasher;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, digest_in_any_order};
@@ -97,6 +97,7 @@ pub(super) struct Predictor {
     exact: ByHash<Arc<[u8]>>,
     by_operation: ByHash<Arc<[u8]>>,
     by_command: ByHash<Arc<[u8]>>,
+    earlier: EarlierResults,
     written: ByHash<Writes>,
     /// Hashes of the present run's writes: those that may change any key, and all of them.
     writes_to_all_keys: u64,
@@ -109,7 +110,7 @@ pub(super) struct Predictor {
 }
 
 impl Predictor {
-    pub(super) fn new(seed: u64, wall: Wall, users: Vec<u16>) -> Predictor {
+    pub(super) fn new(seed: u64, wall: Wall, users: Vec<u16>, earlier: EarlierResults) -> Predictor {
         let (exact, by_operation, by_command, written) = Default::default();
         let copies = Copies::new(seed, wall);
         Predictor {
@@ -118,6 +119,7 @@ impl Predictor {
             exact,
             by_operation,
             by_command,
+            earlier,
             written,
             writes_to_all_keys: 0,
             all_writes: 0,
@@ -164,7 +166,7 @@ impl Predictor {
         let Operation { action, db, version, is_in_script, member, .. } = planned.operation;
         let kind = [action as u8, version as u8, u8::from(is_in_script)];
         let kind = hash64(self.seed ^ parsed.command.index() as u64, &kind);
-        let place = mix64(kind ^ u64::from(db) ^ (planned.participant as u64) << 8);
+        let place = mix64(kind ^ u64::from(db) ^ planned.node.0.rotate_left(8));
         let operation = planned.arguments.iter().fold(place, |hash, argument| hash64(hash, argument));
         let before = if parsed.reads_any_key() { self.all_writes } else { self.writes_to_all_keys };
         let histories = parsed.keys.iter().map(|(_, hash)| self.written.get(hash).map_or(0, |it| it.history));
@@ -194,7 +196,9 @@ impl Predictor {
         match operation.action {
             // Each page needs the cursor of the one before.
             _ if matches!(parsed.command.run, Run::Scan) => None,
+            _ if let Some(result) = self.earlier.get(names.in_history) => Some(result),
             _ if let Some(result) = self.by_operation.get(&names.operation) => Some(Arc::clone(result)),
+            _ if let Some(result) = self.earlier.get(names.operation) => Some(result),
             Action::Fetch => self.copies.run_without_keys(&parsed),
             Action::Try => Some(Arc::default()),
             Action::Run if let Some(result) = by_command() => Some(result),
@@ -262,6 +266,12 @@ impl Predictor {
         self.copies.restore();
     }
 
+    pub(super) fn into_results(mut self) -> EarlierResults {
+        let results = self.exact.into_iter().chain(self.by_operation);
+        self.earlier.extend(results.filter(|(_, result)| !is_error(result) && !planted("forget-an-attempt")));
+        self.earlier
+    }
+
     /// Drops all that grows with the log.
     pub(super) fn forget(&mut self) {
         if !self.exact.is_empty() {
@@ -279,7 +289,7 @@ mod tests {
     #[test]
     fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
         stdx::planted::guards_against(&["guess-from-another-user"], || {
-            let mut predictor = Predictor::new(1, Wall(1), vec![0, 1, 0]);
+            let mut predictor = Predictor::new(1, Wall(1), vec![0, 1, 0], EarlierResults::default());
             let mut guess_for = |member, key: &[u8]| {
                 let operation = Operation {
                     action: Action::Run,

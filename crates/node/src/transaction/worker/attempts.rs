@@ -413,6 +413,11 @@ impl TransactionRunner<'_> {
             let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
             group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
         }
+        if let (Refused::Conflict(_) | Refused::BehindBlocked(_), Some(speculation)) =
+            (refused, rounds.speculation)
+        {
+            group.earlier_results = speculation.into_results();
+        }
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {
                 for member in group.members.drain(..) {

@@ -10,6 +10,7 @@ use crate::base::{Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::locks::Mode;
 use crate::transaction::round::Slot;
+use crate::transaction::speculation::EarlierResults;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
 use crate::transaction::worker::member::{Member, Progress};
@@ -139,6 +140,7 @@ pub(crate) struct Group {
     /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
     pub(crate) speculating: Speculating,
+    pub(crate) earlier_results: EarlierResults,
     /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
@@ -180,6 +182,7 @@ impl Group {
             late: LateLocks::default(),
             locks_exclusively: false,
             speculating: Speculating::Freely,
+            earlier_results: EarlierResults::default(),
             extensions: 0,
             keys: SmallVec::new(),
             successors: SmallVec::new(),
@@ -334,6 +337,7 @@ impl Group {
             needs_locks: true,
             number: self.number,
             is_rest: true,
+            earlier_results: std::mem::take(&mut self.earlier_results),
             ..first
         };
         members.for_each(|member| group.add(member));

@@ -30,6 +30,30 @@ fn a_hundred_take_a_few_round_trips_through_any_node() {
     }
 }
 
+/// The last child of each parent wakes a worker of the parents, which has to be served before the next one does.
+#[test]
+fn scripts_that_are_cut_off_behind_a_blocked_client_guess_what_they_have_seen() {
+    stdx::planted::guards_against(&["forget-an-attempt"], || {
+        let mut apart = Apart::far();
+        let (queue, tag) = (apart.cluster.key_on(0, "queue"), apart.cluster.key_on(2, "parents"));
+        let flow = ["SADD {@}#:children 0 1 2", "HSET {@}# delay 0", "ZADD {@}waiting 1 #"];
+        apart.within(8, &[repeated(6, &flow).iter().map(|it| it.replace('@', &tag)).collect()]);
+        let body = format!(
+            "local c, p = redis.call, '{{{tag}}}' local n = c('INCR', KEYS[1]) - 1 local id = math.floor(n / 3) \
+             if c('SREM', p .. id .. ':children', n % 3) == 1 and c('SCARD', p .. id .. ':children') == 0 \
+             and c('EXISTS', p .. id) == 1 and c('ZSCORE', p .. 'waiting', id) and c('HGET', p .. id, 'delay') then \
+             c('ZREM', p .. 'waiting', id) c('ZADD', p .. 'marker', 0, 0) return 1 end return 0"
+        );
+        let workers = [0; 4].map(|_| send(&mut apart.cluster, 2, &[format!("BZPOPMIN {{{tag}}}marker 0")]));
+        apart.cluster.run(Duration::from_millis(50));
+        let counted = apart.count(&[vec![eval(&body, &[queue]); 18]], 100).unwrap();
+        assert_eq!(numbers(&String::from_iter(counted.replies[0].iter().map(text))), [0, 0, 1].repeat(6));
+        assert!(workers.iter().all(|it| text(&apart.cluster.wait(*it)).contains("marker")));
+        apart.cluster.check(workers[0], &format!("ZCARD {{{tag}}}marker"), "(1)");
+        assert!(counted.round_trips <= 33, "{} round trips", counted.round_trips);
+    });
+}
+
 #[test]
 fn large_replies_are_not_held_all_at_once() {
     stdx::planted::guards_against(&["hold-the-replies-of-all-scripts"], || {
