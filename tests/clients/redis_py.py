@@ -42,7 +42,8 @@ def client_side_cache(port, other_port):
         return {client.get(key) for key in keys}
 
     other.mset(dict.fromkeys(keys, "old"))
-    check("cache: is filled", values() == {b"old"} and client.get_cache().size == len(keys))
+    seen = (values(), client.get_cache().size)
+    check("cache: is filled", seen == ({b"old"}, len(keys)), seen)
     other.mset(dict.fromkeys(keys, "new"))
     deadline = time.monotonic() + PUBSUB_SECONDS_MAX
     while values() != {b"new"} and time.monotonic() < deadline:
