@@ -135,7 +135,6 @@ pub trait Platform: Send + Sync {
     fn discarded_bytes(&self) -> u64 {
         0
     }
-
     /// Like [`Platform::discarded_bytes`], but a value counts whole until its last block is freed. Until then its
     /// pages may all be resident.
     fn discarded_whole_bytes(&self) -> u64 {
@@ -157,7 +156,7 @@ pub trait Platform: Send + Sync {
     fn end_rest(&self) {}
     /// Purges now, if a burst of allocations on top of the free pages could exceed `limit`.
     fn purge_before_burst(&self, _limit: u64) {}
-    /// Whether it could. Pages that another thread has allocated stay until that thread purges.
+    /// Whether the process is near `limit` with many free pages. Those of another thread stay until that one purges.
     fn has_idle_pages(&self, _limit: u64) -> bool {
         false
     }
