@@ -539,10 +539,6 @@ impl Platform for ServerPlatform {
         process::memory_thread::purge_before_burst(self.allocator, limit);
     }
 
-    fn has_idle_pages(&self, limit: u64) -> bool {
-        process::memory_thread::has_idle_pages(self.allocator, limit)
-    }
-
     fn release_block(&self, block: Vec<u8>) {
         process::allocator::release_block(block);
     }

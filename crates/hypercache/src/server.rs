@@ -278,12 +278,13 @@ impl Server {
     ) -> Result<ExitCode, AnyError> {
         let Server { http_runtime, threads, node, config, .. } = &self;
         let shared = &node.shared;
-        let (limited, resting) = (Arc::clone(shared), Arc::clone(shared));
+        let [limited, resting, asked] = std::array::from_fn(|_| Arc::clone(shared));
         let _memory_thread = MemoryThread::start(
             node.allocator,
             !config.disable_thp,
             move || limited.limits().memory_bytes_max,
             move || resting.is_idle(resting.clock().mono()),
+            move || asked.ask_for_free_pages(),
         );
         http_runtime.spawn(scan_for_big_keys(Arc::clone(shared)));
         if let Some(name) = config.directives.advertised_name() {

@@ -393,6 +393,11 @@ impl Shared {
         self.node.is_idle(now)
     }
 
+    /// Has each worker hand its free pages to the allocator, where any thread can purge them.
+    pub fn ask_for_free_pages(&self) {
+        (0..self.node.config.workers).for_each(|worker| self.node.post(worker, Mail::ReleasePages));
+    }
+
     /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
     pub fn may_serve(&self, now: Mono) -> bool {
         self.node.may_serve(now)

@@ -55,15 +55,11 @@ pub fn purge_soon() {
     IS_PURGE_WANTED.store(true, Ordering::Relaxed);
 }
 
-/// Whether the process is near `limit`, and much of that is not in use.
-pub fn has_idle_pages(allocator: Allocator, limit: u64) -> bool {
-    let idle_max = limit / IDLE_SHARE;
-    limit > 0 && resident_bytes() > (limit - idle_max).max(allocator.used_bytes() + idle_max)
-}
-
-/// Purges those on the calling thread, which is about to allocate faster than the memory thread could react.
+/// Purges on the calling thread, which is about to allocate faster than the memory thread could react, if the
+/// process is near `limit` and much of that is not in use.
 pub fn purge_before_burst(allocator: Allocator, limit: u64) {
-    if has_idle_pages(allocator, limit) {
+    let idle_max = limit / IDLE_SHARE;
+    if limit > 0 && resident_bytes() > (limit - idle_max).max(allocator.used_bytes() + idle_max) {
         allocator.purge();
     }
 }
@@ -75,17 +71,19 @@ pub struct MemoryThread {
 
 impl MemoryThread {
     /// Where there can be no further thread, the allocator is left to itself. `limit` gives `maxmemory`.
+    /// `ask_for_pages` has the other threads release their free pages, which no purge reaches, and call [`purge_soon`].
     pub fn start(
         allocator: Allocator,
         #[cfg_attr(not(target_os = "linux"), allow(unused_variables))] makes_huge_pages: bool,
         limit: impl Fn() -> u64 + Send + 'static,
         is_at_rest: impl Fn() -> bool + Send + 'static,
+        ask_for_pages: impl Fn() + Send + 'static,
     ) -> MemoryThread {
         let (alive, ended) = mpsc::channel();
         let started = std::thread::Builder::new().name("memory".into()).spawn(move || {
             #[cfg(target_os = "linux")]
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
-            let (mut periods, mut least_resident) = (0, 0);
+            let (mut periods, mut watch) = (0, Watch { allocator, ask_for_pages, least_resident: 0 });
             loop {
                 let (waited, period, looks) = if is_at_rest() {
                     rest(PERIOD * PERIODS_AT_REST);
@@ -93,7 +91,7 @@ impl MemoryThread {
                 } else {
                     (1, PERIOD, LOOKS_PER_PERIOD)
                 };
-                if !wait(period, &ended, allocator, limit(), looks, &mut least_resident) {
+                if !watch.wait(period, &ended, limit(), looks) {
                     break;
                 }
                 periods += waited;
@@ -119,35 +117,46 @@ impl MemoryThread {
     }
 }
 
-/// Waits for `period`, purging if the process goes far above `limit`. `least_resident` is the lowest resident
-/// size since the last such purge. Returns false when the thread is to end.
-fn wait(
-    period: Duration,
-    ended: &mpsc::Receiver<()>,
+/// Purges when the process goes far above its limit.
+struct Watch<F> {
     allocator: Allocator,
-    limit: u64,
-    looks: u32,
-    least_resident: &mut u64,
-) -> bool {
-    let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
-    if limit == 0 {
-        release_large_blocks(u64::MAX);
-        return sleeps(period);
-    }
-    (0..looks).all(|_| {
-        let resident = resident_bytes();
-        let excess = limit / EXCESS_SHARE;
-        release_large_blocks(if resident > limit - excess { 0 } else { excess });
-        *least_resident = resident.min(*least_resident);
-        let is_wanted = IS_PURGE_WANTED.swap(false, Ordering::Relaxed);
-        let is_high = resident > limit + excess
-            || resident > limit - excess && resident > allocator.used_bytes() + limit / IDLE_SHARE;
-        if is_high && (is_wanted || resident > *least_resident + excess / 4) {
-            allocator.purge();
-            *least_resident = resident_bytes();
+    ask_for_pages: F,
+    /// The lowest resident size since the last such purge.
+    least_resident: u64,
+}
+
+impl<F: Fn()> Watch<F> {
+    /// Looks so often in this `period`. Returns false when the thread is to end.
+    fn wait(&mut self, period: Duration, ended: &mpsc::Receiver<()>, limit: u64, looks: u32) -> bool {
+        let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
+        if limit == 0 {
+            release_large_blocks(u64::MAX);
+            return sleeps(period);
         }
-        sleeps(period / looks)
-    })
+        (0..looks).all(|_| {
+            let (resident, excess) = (resident_bytes(), limit / EXCESS_SHARE);
+            release_large_blocks(if resident > limit - excess { 0 } else { excess });
+            self.look(limit, resident, IS_PURGE_WANTED.swap(false, Ordering::Relaxed), resident_bytes);
+            sleeps(period / looks)
+        })
+    }
+
+    fn look(&mut self, limit: u64, resident: u64, is_wanted: bool, resident_now: impl Fn() -> u64) {
+        let excess = limit / EXCESS_SHARE;
+        let has_idle_pages = |resident| {
+            resident > limit - excess && resident > self.allocator.used_bytes() + limit / IDLE_SHARE
+        };
+        self.least_resident = resident.min(self.least_resident);
+        let has_grown = resident > self.least_resident + excess / 4;
+        if (is_wanted || has_grown) && (resident > limit + excess || has_idle_pages(resident)) {
+            self.allocator.purge();
+            self.least_resident = resident_now();
+            // The pages of a deleted value stay with the thread that has allocated them.
+            if has_grown && has_idle_pages(self.least_resident) {
+                (self.ask_for_pages)();
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -170,20 +179,40 @@ mod tests {
         has_rested.recv_timeout(Duration::from_secs(60)).unwrap();
     }
 
+    fn mock(held_bytes: fn() -> u64, collect: fn()) -> Allocator {
+        Allocator {
+            name: "mock",
+            held_bytes,
+            own_place: || 0,
+            bytes_of: |_| 0,
+            collect,
+            delay_purges: drop,
+            report: String::new,
+        }
+    }
+
+    #[test]
+    fn other_threads_are_asked_for_their_pages_while_the_process_grows_beside_pages_that_a_purge_leaves() {
+        const PERCENT: u64 = 1 << 40;
+        let asks = std::cell::Cell::new(0);
+        let ask_for_pages = || asks.set(asks.get() + 1);
+        let mut watch = Watch { allocator: mock(|| 60 * PERCENT, || ()), ask_for_pages, least_resident: 0 };
+        let mut look = |resident, is_wanted, purged| {
+            watch.look(100 * PERCENT, resident * PERCENT, is_wanted, || purged * PERCENT);
+            asks.take()
+        };
+        assert_eq!(look(88, false, 88), 0, "the limit is far");
+        assert_eq!(look(105, false, 70), 0, "the purge was enough");
+        assert_eq!(look(105, false, 105), 1);
+        assert_eq!(look(106, true, 106), 0, "an answer leads to no further question");
+        assert_eq!(look(109, false, 109), 1);
+    }
+
     #[test]
     fn a_burst_is_preceded_by_a_purge_only_near_the_limit_with_idle_pages() {
         static HAS_PURGED: AtomicBool = AtomicBool::new(false);
         let purges = |held_bytes: fn() -> u64, limit| {
-            let allocator = Allocator {
-                name: "mock",
-                held_bytes,
-                own_place: || 0,
-                bytes_of: |_| 0,
-                collect: || HAS_PURGED.store(true, Ordering::Relaxed),
-                delay_purges: drop,
-                report: String::new,
-            };
-            purge_before_burst(allocator, limit);
+            purge_before_burst(mock(held_bytes, || HAS_PURGED.store(true, Ordering::Relaxed)), limit);
             HAS_PURGED.swap(false, Ordering::Relaxed)
         };
         assert!(purges(|| 0, 4_096));

@@ -156,10 +156,6 @@ pub trait Platform: Send + Sync {
     fn end_rest(&self) {}
     /// Purges now, if a burst of allocations on top of the free pages could exceed `limit`.
     fn purge_before_burst(&self, _limit: u64) {}
-    /// Whether the process is near `limit` with many free pages. Those of another thread stay until that one purges.
-    fn has_idle_pages(&self, _limit: u64) -> bool {
-        false
-    }
     /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
     fn release_thread_memory(&self) {}
     /// Frees a block, and gives its pages back to the system without waiting for a purge.

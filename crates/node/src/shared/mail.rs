@@ -35,6 +35,8 @@ pub(crate) enum Mail {
     Admit(SlabId),
     /// Return the free memory of this thread to the system (`MEMORY PURGE`).
     PurgeMemory,
+    /// Leave the free pages of this thread to the memory thread, which purges them.
+    ReleasePages,
     /// Close a connection.
     Kill(SlabId),
     /// Send the other nodes the keyspace events that are enabled.

@@ -86,7 +86,8 @@ impl Executor<'_> {
         let route = step.route(self.lock_of(part.key).0).ok_or(UNAVAILABLE)?;
         let id = step.header.id;
         self.await_freeing(step)?;
-        self.await_purge(step)?;
+        // The result is not in the data heap, so it cannot reuse the pages of a value that was just deleted.
+        self.shared.node.platform.purge_before_burst(self.shared.memory.usage.limit());
         let Some(bytes_max) =
             self.beside_branch(step, route, |it, step, state| it.room_for_result(step, state, part))?
         else {

@@ -5,7 +5,6 @@ use crate::base::TransactionId;
 use crate::execute::Executor;
 use crate::partition::{LockedState, State};
 use crate::shared::LARGE_BYTES;
-use crate::shared::mail::Mail;
 use crate::transaction::message::Refused;
 use crate::transaction::parts::Need;
 use std::time::Duration;
@@ -23,9 +22,6 @@ const DELAY_MAX: Duration = Duration::from_millis(300);
 /// The same for the copies alone.
 const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
 
-/// How long a large result waits for the workers to give their free pages back.
-const PURGE_WAIT_MAX: Duration = Duration::from_millis(200);
-
 /// Effects are in the branch, its undo log, the prepare record and the logs. The node may replicate as many more.
 const EFFECT_COPIES: u64 = 8;
 const UNLOGGED_COPIES: u64 = 2;
@@ -34,8 +30,6 @@ const UNLOGGED_COPIES: u64 = 2;
 #[derive(Default)]
 pub(crate) struct Shortage {
     since: Option<Mono>,
-    /// When it asked the workers to purge.
-    purge_asked_at: Option<Mono>,
     /// The worker is to evict until so much is free.
     pub(crate) wanted_bytes: Option<u64>,
     /// It has found nothing to evict.
@@ -100,21 +94,6 @@ impl Executor<'_> {
             self.wait_up_to(step, self.room_wait_max())?;
         }
         Ok(())
-    }
-
-    /// Waits while the pages of deleted values are resident. A result cannot reuse them: they are in the data heap, or
-    /// belong to the worker that has allocated them.
-    pub(super) fn await_purge(&self, step: &mut Step) -> Result<(), Stop> {
-        let (node, limit) = (&self.shared.node, self.shared.memory.usage.limit());
-        node.platform.purge_before_burst(limit);
-        if !node.platform.has_idle_pages(limit) {
-            return Ok(());
-        }
-        let asked_at = *step.shortage.purge_asked_at.get_or_insert_with(|| {
-            (0..node.config.workers).for_each(|worker| node.post(worker, Mail::PurgeMemory));
-            self.now
-        });
-        if self.now.since(asked_at) < PURGE_WAIT_MAX { Err(Stop::Wait(None)) } else { Ok(()) }
     }
 
     /// Counts what a script has written, or a command has copied. A loop would fill the memory with effects.

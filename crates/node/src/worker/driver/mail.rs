@@ -58,6 +58,10 @@ impl Worker {
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
                 Mail::RetryDeferred => self.queues.should_retry = true,
                 Mail::PurgeMemory => self.env.node.platform.purge_memory(),
+                Mail::ReleasePages => {
+                    self.env.node.platform.release_thread_memory();
+                    self.env.node.platform.purge_memory_soon();
+                }
                 Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
                 Mail::Unblock(key, how) => unblock(self, key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
