@@ -22,7 +22,7 @@ pub fn sha1_hex(body: &[u8]) -> Sha {
 
 /// A script whose first line has been read. Cheap to clone and to share among threads; that it compiles is
 /// known only after [`crate::Engine::check`] or a first run.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Script {
     body: Arc<[u8]>,
     sha: Sha,
@@ -54,6 +54,22 @@ impl Script {
     /// The digest of the body.
     pub fn sha(&self) -> &Sha {
         &self.sha
+    }
+
+    /// The one with this digest, among scripts that ascend by theirs.
+    #[inline]
+    pub fn find<'a>(scripts: &'a [Script], digest: &[u8]) -> Option<&'a Script> {
+        if scripts.is_empty() {
+            return None;
+        }
+        let mut digest: Sha = digest.try_into().ok()?;
+        digest.make_ascii_lowercase();
+        scripts.get(scripts.binary_search_by(|script| script.sha.cmp(&digest)).ok()?)
+    }
+
+    /// The [flags](Script::flags) of a script with this text; `None` also if its first line is invalid.
+    pub fn flags_of(body: &[u8]) -> Option<Flags> {
+        read_first_line(body).ok()?.0
     }
 
     /// The flags of the `#!` line. `None` without one: such a script runs under the older rules, by which

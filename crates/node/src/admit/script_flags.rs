@@ -28,6 +28,6 @@ fn declared_flags(view: NodeView<'_>, command: &Command, args: Args<'_>) -> Opti
     } else if scripted.is_by_digest() {
         view.shared.scripts.get(worker, arg)?.flags()
     } else {
-        Script::new(arg).ok().and_then(|script| script.flags())
+        Script::flags_of(arg)
     }
 }

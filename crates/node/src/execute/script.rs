@@ -84,6 +84,8 @@ pub(crate) struct ScriptCall<'w> {
     pub(crate) command: &'static Command,
     /// Its own arguments, without the appended caller.
     pub(crate) argv: &'w [&'w [u8]],
+    /// The scripts that have come with its request.
+    pub(crate) scripts: &'w [Script],
     /// Where its declared keys are, in their order, as far as that is known.
     pub(crate) locations: &'w [KeyLocation],
     /// The user that it runs as; `None` if unrestricted.
@@ -194,8 +196,8 @@ impl<'a> Executor<'a> {
         let shared = self.shared;
         let worker = usize::from(self.reply_to.worker);
         let libraries = shared.libraries.of(worker);
-        let prepared = match prepare(shared, worker, &libraries, scripted, Args::new(call.argv), call.is_full)
-        {
+        let sources = Sources { shared, worker, libraries: &libraries, scripts: call.scripts };
+        let prepared = match prepare(sources, scripted, Args::new(call.argv), call.is_full) {
             Ok(prepared) => prepared,
             Err(text) => {
                 reply.error(&text);
@@ -215,11 +217,19 @@ impl<'a> Executor<'a> {
     }
 }
 
+/// Where the code of a call is looked up.
+#[derive(Clone, Copy)]
+pub(crate) struct Sources<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) worker: usize,
+    pub(crate) libraries: &'a Libraries,
+    /// See [`ScriptCall::scripts`].
+    pub(crate) scripts: &'a [Script],
+}
+
 /// Looks up the code, keys and arguments of a call, or returns why it may not run now.
 pub(crate) fn prepare<'w>(
-    shared: &Shared,
-    worker: usize,
-    libraries: &Libraries,
+    sources: Sources<'_>,
     scripted: Scripted,
     args: Args<'w>,
     is_full: bool,
@@ -228,15 +238,16 @@ pub(crate) fn prepare<'w>(
     if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
         return Err(Refused::NoScript.text().to_owned());
     }
-    let function = if scripted.is_function() { Some(function_of(libraries, args.at(1))?) } else { None };
+    let function =
+        if scripted.is_function() { Some(function_of(sources.libraries, args.at(1))?) } else { None };
     let (keys, arguments) =
         scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
     let code = match function {
         Some(function) => function,
-        None => Code::Script(script_of(shared, worker, scripted, args.at(1))?),
+        None => Code::Script(script_of(sources, scripted, args.at(1))?),
     };
     let flags = code.flags();
-    if let Some(refused) = flags.and_then(|flags| refusal(shared, scripted, flags, is_full)) {
+    if let Some(refused) = flags.and_then(|flags| refusal(sources.shared, scripted, flags, is_full)) {
         return Err(refused.text().to_owned());
     }
     let is_read_only = scripted.is_read_only() || flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
@@ -251,9 +262,10 @@ fn function_of(libraries: &Libraries, name: &[u8]) -> Result<Code, String> {
     found.ok_or_else(|| Refused::NoFunction.text().to_owned())
 }
 
-fn script_of(shared: &Shared, worker: usize, scripted: Scripted, arg: &[u8]) -> Result<Script, String> {
+fn script_of(sources: Sources<'_>, scripted: Scripted, arg: &[u8]) -> Result<Script, String> {
+    let Sources { shared, worker, scripts, .. } = sources;
     if scripted.is_by_digest() {
-        let found = shared.scripts.get(worker, arg);
+        let found = Script::find(scripts, arg).cloned().or_else(|| shared.scripts.get(worker, arg));
         return found.ok_or_else(|| Refused::NoScript.text().to_owned());
     }
     if let Some(script) = shared.scripts.find(worker, arg) {

@@ -134,9 +134,6 @@ impl ScriptCache {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     by_digest: BytesMap<Sha, Script>,
-    /// Index by the address of the text, which never moves: a script that was found by its digest is found
-    /// again by its text without reading that.
-    by_address: BytesMap<u64, Script>,
     /// Digests by a fast hash of the text.
     by_text: BytesMap<u64, Sha>,
     /// Digests of those that `SCRIPT LOAD` brought, which are on every node.
@@ -159,7 +156,6 @@ impl Scripts {
         let body = script.body();
         self.by_digest.entry(*script.sha()).or_insert_with(|| {
             self.bytes += body.len() as u64;
-            self.by_address.insert(body.as_ptr().addr() as u64, script.clone());
             script.clone()
         });
         self.by_text.insert(hash64(TEXT_SEED, body), *script.sha());
@@ -181,13 +177,6 @@ impl Scripts {
 
     /// The script with this text.
     pub(crate) fn find(&self, body: &[u8]) -> Option<&Script> {
-        let same = self
-            .by_address
-            .get(&(body.as_ptr().addr() as u64))
-            .filter(|script| script.body().len() == body.len());
-        if same.is_some() {
-            return same;
-        }
         let digest = self.by_text.get(&hash64(TEXT_SEED, body))?;
         self.by_digest.get(digest).filter(|script| script.body() == body)
     }

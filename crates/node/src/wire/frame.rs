@@ -155,7 +155,7 @@ impl<'a> SingleKeyRequest<'a> {
     /// Converts to a general request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
         let SingleKeyRequest { db, version, touch, count, argv, .. } = *self;
-        RequestRef { scope: Scope::Keys, db, version, touch, caller: None, count, argv }
+        RequestRef { scope: Scope::Keys, db, version, touch, caller: None, scripts: &[], count, argv }
     }
 }
 
@@ -274,7 +274,7 @@ pub(crate) fn encode_single_key(
         out.extend_from_slice(arg);
     }
     let argv = Argv { count, bytes: ArgvBytes::from_slice(&out[start..]) };
-    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), argv, caller: None }
+    Request { db, version, touch, ..Request::internal(Scope::Keys, argv) }
 }
 
 pub(super) fn bits_of(version: Version, touch: bool) -> u8 {

@@ -30,6 +30,7 @@ const WATCHES: u8 = 14;
 pub(super) const RELAYED_SUBSCRIPTIONS: u8 = 15;
 const KEEP_SCRIPTS: u8 = 16;
 const PUBLISH: u8 = 17;
+const LINK_SCRIPTS: u8 = 18;
 
 const RENEWAL_BYTES: usize = 11;
 
@@ -89,6 +90,11 @@ pub(crate) enum Query {
     Watches(Vec<WatchRenewal>),
     /// From level 9: answered once the messages have their place in the order of the node.
     Publish(Arc<Publications>),
+    /// From level 9: scripts that later requests on this link may name by their digests.
+    LinkScripts {
+        is_whole: bool,
+        texts: Argv,
+    },
 }
 
 /// A subscription has begun or ended.
@@ -172,6 +178,10 @@ impl Query {
                 begin(PUBLISH, &[]);
                 publications.encode(out);
             }
+            Query::LinkScripts { is_whole, texts } => {
+                begin(LINK_SCRIPTS, &[&[u8::from(*is_whole)]]);
+                out.append(texts);
+            }
             Query::Watches(renewals) => {
                 begin(WATCHES, &[&renewals.iter().flat_map(WatchRenewal::encode).collect::<Vec<u8>>()]);
             }
@@ -205,6 +215,9 @@ impl Query {
                 channels: decode_at_risk(channels)?,
             },
             (PUBLISH, fields) => Query::Publish(Arc::new(Publications::decode(fields)?)),
+            (LINK_SCRIPTS, [is_whole, texts @ ..]) => {
+                Query::LinkScripts { is_whole: flag_of(is_whole)?, texts: Argv::copy_of(texts) }
+            }
             (WATCHES, [renewals]) => {
                 let (renewals, []) = renewals.as_chunks() else { return None };
                 Query::Watches(renewals.iter().map(WatchRenewal::decode).collect())

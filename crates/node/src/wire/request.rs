@@ -7,6 +7,7 @@ use crate::wire::Route;
 use commands::table::lookup;
 use commands::{Args, Command};
 use protocol::Version;
+use scripting::Script;
 use std::sync::Arc;
 use stdx::PartitionId;
 
@@ -88,13 +89,24 @@ pub(crate) struct Request {
     pub argv: Argv,
     /// The user of a script, if that user is restricted.
     pub caller: Option<Arc<CallerDescription>>,
+    /// The scripts that its digests name, ascending by those. They are not part of its frame: see [`crate::worker::peer::links::scripts`].
+    pub scripts: Box<[Script]>,
 }
 
 impl Request {
     /// A request of this node itself, to which no client's settings apply.
     pub(crate) fn internal(scope: Scope, argv: Argv) -> Request {
-        let version = Version::Resp2;
-        Request { scope, db: 0, version, touch: false, partitions: Vec::new(), argv, caller: None }
+        let (partitions, scripts) = Default::default();
+        Request {
+            scope,
+            db: 0,
+            version: Version::Resp2,
+            touch: false,
+            partitions,
+            argv,
+            caller: None,
+            scripts,
+        }
     }
 
     /// See [`Scope::command`].
@@ -111,6 +123,7 @@ impl Request {
             version: self.version,
             touch: self.touch,
             caller: self.caller.clone(),
+            scripts: &self.scripts,
             count: self.argv.count,
             argv: &self.argv.bytes,
         }
@@ -125,6 +138,7 @@ pub(crate) struct RequestRef<'a> {
     pub version: Version,
     pub touch: bool,
     pub caller: Option<Arc<CallerDescription>>,
+    pub scripts: &'a [Script],
     pub(super) count: u32,
     pub(super) argv: &'a [u8],
 }
@@ -146,6 +160,17 @@ impl<'a> RequestRef<'a> {
             partitions: share.iter().map(|route| route.partition).collect(),
             argv: Argv { count: self.count, bytes: ArgvBytes::from_slice(self.argv) },
             caller: self.caller.clone(),
+            scripts: self.scripts.into(),
         }
+    }
+
+    /// The same request, with those scripts of its link that it may name.
+    pub(crate) fn with_scripts(self, known: &'a [Script]) -> RequestRef<'a> {
+        let scripts = match (self.scope, self.argv().nth(1)) {
+            (Scope::Multi, _) => known,
+            (Scope::Keys, Some(digest)) => Script::find(known, digest).map_or(&[][..], std::slice::from_ref),
+            _ => &[],
+        };
+        RequestRef { scripts, ..self }
     }
 }

@@ -80,7 +80,8 @@ impl Blocked {
         let all: Vec<usize> = self.command.key_positions(Args::new(&argv)).collect();
         let own = on_some(Args::new(&argv), &keys.map(|at| all[at]).collect::<Vec<_>>());
         let argv = Argv::copy_of(&own.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        Request { scope, argv, partitions: Vec::new(), caller: None, ..self.request }
+        let Request { db, version, touch, .. } = self.request;
+        Request { db, version, touch, ..Request::internal(scope, argv) }
     }
 
     /// Its awaited keys by primary, this node first.

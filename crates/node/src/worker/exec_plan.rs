@@ -18,6 +18,7 @@ use commands::session::Session;
 use commands::table::Group;
 use commands::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
+use scripting::Script;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stdx::{Layout, PartitionId};
@@ -37,6 +38,8 @@ pub(crate) struct Keyed {
     pub(super) has_messages: bool,
     /// The user of its scripts, if that user is restricted.
     caller: Option<Arc<CallerDescription>>,
+    /// Those that its digests name.
+    pub(crate) scripts: Vec<Script>,
 }
 
 /// What is done for a queued command.
@@ -80,7 +83,12 @@ pub(crate) struct ExecPlan {
 
 impl Keyed {
     #[inline]
-    pub(crate) fn new(watches: &[Watched], layout: &Layout, caller: Option<Arc<CallerDescription>>) -> Keyed {
+    pub(crate) fn new(
+        watches: &[Watched],
+        layout: &Layout,
+        caller: Option<Arc<CallerDescription>>,
+        scripts: Vec<Script>,
+    ) -> Keyed {
         Keyed {
             argv: encode_watches(watches),
             partitions: watches.iter().map(|watched| layout.partition_of(watched.db, &watched.key)).collect(),
@@ -89,6 +97,7 @@ impl Keyed {
             has_scripts: false,
             has_messages: false,
             caller,
+            scripts,
         }
     }
 

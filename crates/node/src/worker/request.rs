@@ -8,6 +8,7 @@ use crate::worker::env::Env;
 use commands::acl::Refused;
 use commands::{Args, Command, Flags, Run};
 use protocol::{Reply, Version};
+use scripting::Script;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use stdx::{Mono, PartitionId, planted};
@@ -24,6 +25,8 @@ pub(crate) struct Meta<'a> {
     pub(crate) locations: &'a [KeyLocation],
     /// The user of a script, if that user is restricted.
     pub(crate) caller: Option<&'a Arc<CallerDescription>>,
+    /// The scripts that its digests name. It runs those whatever becomes of the script caches.
+    pub(crate) scripts: &'a [Script],
     /// When it times out, wherever it waits; unchanged when it is deferred or resent.
     pub(crate) deadline: Mono,
 }
@@ -63,6 +66,7 @@ impl Meta<'_> {
             partitions: self.partitions.to_vec(),
             argv: Argv::copy_of(args.as_slice()),
             caller: self.caller.cloned(),
+            scripts: self.scripts.into(),
         }
     }
 }
@@ -77,6 +81,7 @@ pub(crate) fn new_meta(env: &Env, db: u8, version: Version) -> Meta<'static> {
         partitions: &[],
         locations: &[],
         caller: None,
+        scripts: &[],
         deadline: env.deadline(),
     }
 }
@@ -137,6 +142,7 @@ pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
         partitions: &request.partitions,
         locations: &[],
         caller: request.caller.as_ref(),
+        scripts: &request.scripts,
         deadline,
     }
 }

@@ -51,7 +51,7 @@ use crate::worker::fan_out::then::AfterQuery;
 use crate::worker::request::{
     Invocation, Meta, Outcome, Routes, allows_replica_reads, only_reads, partitions_of, refuse,
 };
-use crate::worker::scripts::{script_of, whole};
+use crate::worker::scripts::{needs_text, script_of, whole};
 use commands::fast_op::Client;
 use commands::other_nodes::Question;
 use commands::table::{Scripted, lookup};
@@ -298,16 +298,21 @@ fn attempt_copies(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     Some(Outcome::Elsewhere)
 }
 
-/// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
+/// Runs or forwards a script. One that is given by its digest goes with the request, since the primary may lack it.
 fn attempt_script(
     worker: &mut Worker,
     call: &Invocation<'_>,
     scripted: Scripted,
     out: &mut Vec<u8>,
 ) -> Option<Outcome> {
-    let Invocation { mut command, args, meta, .. } = *call;
+    let Invocation { args, meta, .. } = *call;
+    if !meta.scripts.is_empty() {
+        // It is being routed again.
+        return attempt_routed(worker, call, out);
+    }
     let script = match script_of(&worker.env, scripted, args)? {
-        Ok(script) => script,
+        Ok(Some(script)) => script,
+        Ok(None) => return attempt_routed(worker, call, out),
         Err(text) if text == scripting::Refusal::NoScript.text() && worker.env.routing.has_partners() => {
             let then = AfterQuery::Script {
                 request: meta.request(args),
@@ -323,17 +328,14 @@ fn attempt_script(
         }
         Err(text) => return Some(refuse(&text, meta, out)),
     };
-    let mut argv;
-    let args = match &script {
-        Some(script) => {
-            argv = SmallVec::<[&[u8]; 8]>::from_slice(args.as_slice());
-            (argv[0], argv[1]) = (whole(scripted), script.body());
-            command = lookup(argv[0]).expect("EVAL is in the table");
-            Args::new(&argv)
-        }
-        None => args,
-    };
-    attempt_routed(worker, &Invocation { command, args, ..*call }, out)
+    if needs_text(&worker.env, &script) {
+        let mut argv = args.as_slice().to_vec();
+        (argv[0], argv[1]) = (whole(scripted), script.body());
+        let command = lookup(argv[0]).expect("EVAL is in the table");
+        return attempt_routed(worker, &Invocation { command, args: Args::new(&argv), ..*call }, out);
+    }
+    let meta = Meta { scripts: std::slice::from_ref(&script), ..*meta };
+    attempt_routed(worker, &Invocation { meta: &meta, ..*call }, out)
 }
 
 /// Whether a command over these partitions needs a transaction. Not if it only counts and one node has

@@ -9,12 +9,16 @@ use crate::wire::frame::Argv;
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;
 use ::scripting::{Refusal as Refused, Script};
+use cluster::FeatureLevel;
 use commands::table::Scripted;
 use commands::{Args, Properties, Run, scripting};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Replaces the digest of an unknown script; it matches no script on any node.
 const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
+/// A longer script is part of each request, where the flow control of links covers it.
+const NAMED_BYTES_MAX: usize = 256 * 1024;
 
 /// What runs the scripts of a worker.
 #[derive(Default)]
@@ -39,15 +43,16 @@ impl ScriptRuns {
         }))
     }
 
-    /// Gives the scripts of a transaction what their primary needs: the body instead of the digest. Returns
-    /// their caller, if there are any and their user is restricted.
+    /// Finds the scripts that a transaction names by their digests. Returns its caller, if it has any script and
+    /// its user is restricted, and those of them for which it keeps the digest.
     pub(crate) fn complete_scripts(
         &mut self,
         env: &Env,
         connection: &Connection,
         queue: &mut [Queued],
-    ) -> Option<Arc<CallerDescription>> {
+    ) -> (Option<Arc<CallerDescription>>, Vec<Script>) {
         let mut caller = None;
+        let mut named = BTreeMap::new();
         let mut loaded = Vec::<Script>::new();
         let mut is_flushed = false;
         for queued in queue {
@@ -71,14 +76,20 @@ impl ScriptRuns {
             let script =
                 if is_sound && scripted.is_by_digest() { queued_before().or_else(known) } else { None };
             match &script {
-                Some(script) => (argv[0], argv[1]) = (whole(scripted), script.body()),
+                Some(script) if needs_text(env, script) => {
+                    (argv[0], argv[1]) = (whole(scripted), script.body());
+                }
+                Some(script) => {
+                    named.entry(*script.sha()).or_insert_with(|| script.clone());
+                    continue;
+                }
                 None if is_sound && scripted.is_by_digest() => argv[1] = NO_DIGEST,
-                None => {}
+                None => continue,
             }
             let argv = Argv::copy_of(&argv);
             queued.argv = argv;
         }
-        caller.flatten()
+        (caller.flatten(), named.into_values().collect())
     }
 
     pub(crate) fn engine(&mut self) -> &mut Option<Box<Runner>> {
@@ -132,6 +143,11 @@ pub(crate) fn script_of(
             script.map(Some).ok_or_else(|| Refused::NoScript.text().to_owned())
         }
     })
+}
+
+/// Whether a request has to have the text of a script in the place of its digest.
+pub(crate) fn needs_text(env: &Env, script: &Script) -> bool {
+    script.body().len() > NAMED_BYTES_MAX || env.routing.map.feature_level() < FeatureLevel::V0_3
 }
 
 /// The command that takes the script itself instead of its digest.

@@ -48,6 +48,11 @@ impl Sender<'_> {
             self.send_monitor_state(link);
             self.env.stat(Counter::Forwarded, 1);
         }
+        if let Some(request) = message.as_command().filter(|it| !it.scripts.is_empty()) {
+            for query in self.peers.announce_scripts(link, &request.scripts) {
+                self.tell(link, Message::Query(query));
+            }
+        }
         let root = self.fan_outs.root(reply_to);
         let part_of = match (reply_to.owner, root.owner) {
             _ if matches!(message, Message::Transaction(_)) => None,

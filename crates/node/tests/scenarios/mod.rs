@@ -42,6 +42,7 @@ mod replica_reads;
 mod resync;
 mod returned_reads;
 mod round_trips;
+mod script_texts;
 mod script_users;
 mod scripts;
 mod search;

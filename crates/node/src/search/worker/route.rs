@@ -158,6 +158,7 @@ fn shares(env: &Env, state: &Searching, statistics: &[u8]) -> Option<Vec<Request
         partitions,
         argv: argv.clone(),
         caller: None,
+        scripts: Box::default(),
         ..*request
     };
     Some(shares_of(env, &partitions)?.into_iter().map(share).collect())

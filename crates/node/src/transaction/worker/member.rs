@@ -34,6 +34,8 @@ pub(crate) struct Statement {
     pub(crate) argv: Argv,
     /// The user of a script, if that user is restricted.
     pub(crate) caller: Option<Arc<CallerDescription>>,
+    /// The script that its digest names, if that has come with the request.
+    pub(crate) script: Option<Box<scripting::Script>>,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
     pub(crate) libraries: Option<Arc<Libraries>>,
     /// These follow what the commands without keys before it have done to its connection.
@@ -340,12 +342,17 @@ fn statements_of(
     args: Args<'_>,
     meta: &Meta<'_>,
 ) -> Option<(Vec<Watched>, Vec<Statement>)> {
-    let Meta { scope, db, version, touch, .. } = *meta;
+    let Meta { scope, db, version, touch, scripts, .. } = *meta;
     let statement = |command, db, argv: &[&[u8]], caller| Statement {
         command,
         db,
         argv: Argv::copy_of(argv),
         caller,
+        script: argv
+            .get(1)
+            .and_then(|digest| scripting::Script::find(scripts, digest))
+            .cloned()
+            .map(Box::new),
         libraries: None,
         version,
         touch,

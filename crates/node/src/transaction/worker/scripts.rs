@@ -6,7 +6,7 @@ use super::observation::count_call;
 use super::run_ahead::{HeldCall, Output, run_ahead};
 use super::scan_pages::{self, Page, ScanPages};
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::execute::script::{Called, Checkpoint, Question, Start, Step, Verdict, prepare};
+use crate::execute::script::{Called, Checkpoint, Question, Sources, Start, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
 use crate::transaction::locks::Mode;
@@ -69,14 +69,10 @@ impl TransactionRunner<'_> {
         let argv = statement.arguments();
         let libraries =
             statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.of(self.env.index));
-        let prepared = prepare(
-            &self.env.shared,
-            self.env.index,
-            &libraries,
-            scripted,
-            Args::new(&argv),
-            context.is_full,
-        )?;
+        let scripts = statement.script.as_deref().map_or(&[][..], std::slice::from_ref);
+        let sources =
+            Sources { shared: &self.env.shared, worker: self.env.index, libraries: &libraries, scripts };
+        let prepared = prepare(sources, scripted, Args::new(&argv), context.is_full)?;
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,

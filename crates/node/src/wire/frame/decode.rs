@@ -134,7 +134,8 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     if left != count || seen != argv.len() || count == 0 {
         return Err(Malformed);
     }
-    let whole = RequestRef { scope: Scope::Keys, db, version, touch, caller: None, count, argv };
+    let whole =
+        RequestRef { scope: Scope::Keys, db, version, touch, caller: None, scripts: &[], count, argv };
     Ok(Frame::Request {
         id,
         era,

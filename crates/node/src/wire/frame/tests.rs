@@ -14,6 +14,7 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         touch: true,
         partitions: Vec::new(),
         caller: None,
+        scripts: Box::default(),
         argv: Argv::copy_of(&[b"SET", b"", b"\0\r\n"]),
     };
     let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];

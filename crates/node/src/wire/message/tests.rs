@@ -58,7 +58,7 @@ fn received(bytes: &[u8]) -> Received<'_> {
 fn request(scope: Scope, arguments: &[&[u8]]) -> Request {
     let partitions = if scope.is_share() { vec![PartitionId(7)] } else { Vec::new() };
     let argv = Argv::copy_of(arguments);
-    Request { scope, db: 4, version: Version::Resp3, touch: true, partitions, argv, caller: None }
+    Request { db: 4, version: Version::Resp3, touch: true, partitions, ..Request::internal(scope, argv) }
 }
 
 fn caller() -> Option<Arc<CallerDescription>> {
@@ -173,6 +173,7 @@ fn queries_keep_their_bytes() {
     check(Query::Client { arguments: Argv::copy_of(&[b"list"]) }, &[&[0], b"list"]);
     check(Query::KeyCounts, &[&[1]]);
     check(Query::Scripts { digests: Argv::copy_of(&[b"a", b"b"]) }, &[&[2], b"a", b"b"]);
+    check(Query::LinkScripts { is_whole: true, texts: Argv::copy_of(&[b"a"]) }, &[&[18], &[1], b"a"]);
     check(Query::Subscriber { worker: 258 }, &[&[3], &[2, 1]]);
     check(Query::Subscriptions(Vec::new()), &[&[4]]);
     let changes = vec![change(ChannelKind::Channel, true), change(ChannelKind::Pattern, false)];

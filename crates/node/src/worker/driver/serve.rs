@@ -432,6 +432,7 @@ fn run_routed(
     let meta = Meta {
         scope: Scope::Keys,
         caller: caller.as_ref(),
+        scripts: &[],
         db: session.db,
         version: session.version,
         touch: !session.no_touch,

@@ -17,10 +17,12 @@ use crate::worker::request::Invocation;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
+use scripting::Script;
 use stdx::Mono;
 
-/// What limits the scripts of a MULTI.
-struct ScriptRights<'a> {
+/// What the scripts of a MULTI run with.
+struct ScriptContext<'a> {
+    scripts: &'a [Script],
     /// `None` for an unrestricted user.
     caller: Option<&'a Caller>,
     /// The node is at `maxmemory`.
@@ -93,7 +95,7 @@ impl LocalRunner<'_> {
                 let mut started = executor.shared.node.clock.mono();
                 let mut keys = Vec::new();
                 for command in &plan.commands {
-                    let scripts = ScriptRights { caller: caller.as_ref(), is_full };
+                    let scripts = ScriptContext { scripts: meta.scripts, caller: caller.as_ref(), is_full };
                     keys.extend(run_queued(
                         executor,
                         reached,
@@ -140,7 +142,7 @@ fn run_queued<'a>(
     executor: &mut Executor<'a>,
     reached: &mut LockSet<'a>,
     queued: &WireCommand<'_>,
-    ScriptRights { caller, is_full }: ScriptRights<'_>,
+    ScriptContext { scripts, caller, is_full }: ScriptContext<'_>,
     names_keys: bool,
     started: &mut Mono,
     reply: &mut Reply<'_>,
@@ -159,7 +161,7 @@ fn run_queued<'a>(
     let before = reply.len();
     if matches!(command.run, Run::Script(_)) {
         let caller = caller.filter(|_| queued.caller.is_some());
-        let call = ScriptCall { command, argv, locations: &[], caller, is_full };
+        let call = ScriptCall { command, argv, scripts, locations: &[], caller, is_full };
         let ran = executor.run_script(&call, reached, reply);
         if ran.is_given_up {
             return None;

@@ -32,6 +32,7 @@ impl LocalRunner<'_> {
         let call = ScriptCall {
             command,
             argv: args.as_slice(),
+            scripts: meta.scripts,
             locations: meta.locations,
             caller: caller.as_ref(),
             is_full: self

@@ -5,9 +5,11 @@
 
 mod cuts;
 pub(crate) mod outbox;
+pub(crate) mod scripts;
 pub(crate) mod unconfirmed;
 
 use self::outbox::Outbox;
+use self::scripts::SentScripts;
 use self::unconfirmed::Unconfirmed;
 use crate::base::SlabId;
 use crate::wire::{frame, replica_reads};
@@ -17,9 +19,11 @@ use crate::worker::peer::inbox::Inbox;
 use crate::worker::peer::requests::{DeferredRoutes, GatedReplies};
 use crate::worker::peer::waiting_clients::WaitingClients;
 use crate::worker::queues::{Flush, Queues};
+use ::scripting::Script;
 use replication::Message;
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use stdx::{Mono, NodeId, PartitionId};
 
 /// The node at the other end of a link, as authenticated in the handshake.
@@ -80,6 +84,9 @@ pub(crate) struct Link {
     /// The same for its [movers](crate::shared::movers), and the buckets of those at the other end.
     pub(crate) has_told_movers: bool,
     pub(crate) mover_buckets: std::collections::BTreeSet<u16>,
+    pub(crate) sent_scripts: SentScripts,
+    /// Ascending by digest.
+    pub(crate) received_scripts: Option<Arc<[Script]>>,
     /// For requests that this node runs as transactions: up to when their time is accounted for.
     pub(crate) reported_until: HashMap<u64, Mono>,
     /// A ping is unanswered.
@@ -114,6 +121,8 @@ impl Link {
             has_subscriptions: false,
             has_told_movers: false,
             mover_buckets: std::collections::BTreeSet::new(),
+            sent_scripts: SentScripts::default(),
+            received_scripts: None,
             reported_until: HashMap::new(),
             is_probed: false,
             told_cut: 0,

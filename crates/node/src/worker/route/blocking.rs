@@ -301,7 +301,7 @@ fn look_up(worker: &mut Worker, key: SlabId) {
     let scope = Scope::KeyLookup;
     let argv = argv.clone();
     let partitions = blocked.request.partitions.clone();
-    let request = Request { scope, db, version, touch, partitions, argv, caller: None };
+    let request = Request { db, version, touch, partitions, ..Request::internal(scope, argv) };
     let round = blocked.round;
     send_part(worker, key, round, &request, deadline);
 }

@@ -55,6 +55,12 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
             shared.scripts.keep_backup(texts);
             reply.integer(1);
         }
+        Query::LinkScripts { is_whole, texts } => {
+            if let Owner::Link(link_id) = reply_to.owner {
+                worker.peers.receive_scripts(link_id, *is_whole, texts);
+            }
+            reply.ok();
+        }
         Query::Scripts { digests } => {
             let scripts = shared.scripts.lock();
             let found: BTreeSet<_> = digests.iter().filter_map(|it| Some(scripts.get(it)?.body())).collect();

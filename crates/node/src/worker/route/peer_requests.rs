@@ -39,6 +39,11 @@ pub(crate) fn serve_request(
             return worker.transaction_runner().take_remote_message(body, routes, reply_to);
         }
         Received::Command(request) => {
+            let scripts = worker.peers.link(link_id).and_then(|link| link.received_scripts.clone());
+            let request = match &scripts {
+                Some(scripts) => request.with_scripts(scripts),
+                None => request,
+            };
             // A stale read promises no order.
             let has_turn = request.scope == Scope::Copy
                 || has_turn(worker, link_id, routes.client)
@@ -183,6 +188,7 @@ fn run_for_peer(
         partitions: &[],
         locations: &[],
         caller: request.caller.as_ref(),
+        scripts: request.scripts,
         deadline: started,
     };
     let call = Invocation { command, args, meta: &meta, reply_to };

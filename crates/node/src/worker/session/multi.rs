@@ -111,12 +111,12 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
         return answer(&worker.env, connection, Err(texts::EXEC_ABORTED), mode);
     }
     show_queue(worker, conn_id, connection, &transaction);
-    let caller = worker.scripts.complete_scripts(&worker.env, connection, &mut transaction.queue);
+    let (caller, scripts) = worker.scripts.complete_scripts(&worker.env, connection, &mut transaction.queue);
     if worker.env.routing.partitions() == 0 {
         return answer(&worker.env, connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
     }
     let layout = worker.env.routing.layout();
-    let mut keyed = Keyed::new(&watches, layout, caller);
+    let mut keyed = Keyed::new(&watches, layout, caller, scripts);
     let refusal =
         |db, command: &Command, args: Args<'_>| refusal_in_exec(&worker.env, connection, db, command, args);
     let entries =
@@ -193,6 +193,7 @@ fn exec_keyed(
         partitions,
         locations: &[],
         caller: None,
+        scripts: &keyed.scripts,
         deadline: worker.env.deadline(),
     };
     let mut buffer = room_for_reply(connection);
@@ -236,7 +237,7 @@ fn exec_in_parts(
     }
     connection.note_sent(Path::Other, Sent::Script);
     connection.await_reply(has_rest || coordinates, discard);
-    let Keyed { argv, partitions, pauses, .. } = keyed;
+    let Keyed { argv, partitions, pauses, scripts, .. } = keyed;
     let version = connection.session.version;
     let plan = ExecPlan::new(key, &connection.session, entries);
     let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
@@ -254,6 +255,7 @@ fn exec_in_parts(
         partitions,
         argv,
         caller: None,
+        scripts: scripts.into(),
     };
     if coordinates {
         let part = worker.env.reply_to(Owner::FanOut(op), 0);

@@ -6,6 +6,7 @@ use crate::worker::connection::Connection;
 use crate::worker::connection::answers::{answer_error, limit_query};
 use crate::worker::driver::serve::Next;
 use crate::worker::env::Env;
+use crate::worker::scripts::needs_text;
 use commands::session::ReplyMode;
 use commands::{Args, Command, Properties, Run};
 
@@ -39,9 +40,8 @@ pub(super) fn queue_in_multi(
     if let Run::Script(scripted) = command.run
         && scripted.is_by_digest()
     {
-        // The script's body is sent to the node that runs it.
-        transaction.bytes +=
-            env.shared.scripts.get(env.index, args.at(1)).map_or(0, |script| script.body().len());
+        let script = env.shared.scripts.get(env.index, args.at(1));
+        transaction.bytes += script.filter(|it| needs_text(env, it)).map_or(0, |it| it.body().len());
     }
     // Like Redis, count queued commands against the query buffer limit.
     let bytes = transaction.bytes;

@@ -108,6 +108,11 @@ impl Outbox {
         self.frames.iter().map(own).sum()
     }
 
+    /// The forwards whose requests have not been sent whole.
+    pub(super) fn requests(&self) -> impl Iterator<Item = SlabId> {
+        self.frames.iter().filter_map(|it| if let Body::Request(key, _) = it.body { Some(key) } else { None })
+    }
+
     fn has_request_of(&self, tag: u64) -> bool {
         let is_theirs = |queued: &Queued| matches!(queued.body, Body::Request(_, other) if other == tag);
         self.frames.iter().any(is_theirs) && !planted("overtake-a-long-request")

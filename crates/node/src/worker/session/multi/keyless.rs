@@ -91,8 +91,7 @@ fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version:
             };
             caller = worker.scripts.caller_of(&worker.env, client);
         }
-        let request =
-            Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), argv, caller };
+        let request = Request { db, version, touch: true, caller, ..Request::internal(Scope::Keys, argv) };
         let deferred = route_part(worker, op, 0, command, &request, worker.env.deadline());
         if deferred && let Some(connection) = worker.clients.get_mut(connection) {
             connection.set_deferred(reply_to.slot, true);
