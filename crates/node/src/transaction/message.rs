@@ -308,8 +308,9 @@ pub(crate) enum Refused {
     TooLarge,
     /// It is not the primary, has no lease, hands the partition over, or has lost the branch.
     Unavailable,
-    /// Clients that earlier requests of the group will wake are to be served before this one runs.
-    BehindBlocked(u16),
+    /// Clients that earlier requests of the group will wake are to be served before this one runs. From feature
+    /// level 9 with the lock of their key.
+    BehindBlocked(u16, Option<Conflict>),
     /// A result is not as assumed, and the attempt cannot run again. Feature level 9.
     Mispredicted,
 }
@@ -393,7 +394,10 @@ impl Response<'_> {
             Refused::CannotPersist => b"k".to_vec(),
             Refused::TooLarge => b"l".to_vec(),
             Refused::Unavailable => b"u".to_vec(),
-            Refused::BehindBlocked(member) => [&b"b"[..], &member.to_le_bytes()].concat(),
+            Refused::BehindBlocked(member, None) => [&b"b"[..], &member.to_le_bytes()].concat(),
+            Refused::BehindBlocked(member, Some(lock)) => {
+                [&b"b"[..], &member.to_le_bytes(), &lock.to_bytes()].concat()
+            }
         }
     }
 
@@ -434,7 +438,9 @@ impl Response<'_> {
             b"k" => Some(Refused::CannotPersist),
             b"l" => Some(Refused::TooLarge),
             b"u" => Some(Refused::Unavailable),
-            [b'b', low, high] => Some(Refused::BehindBlocked(u16::from_le_bytes([*low, *high]))),
+            [b'b', low, high, lock @ ..] => {
+                Some(Refused::BehindBlocked(u16::from_le_bytes([*low, *high]), Conflict::decode(lock)))
+            }
             _ => None,
         };
         refused.map_or(Response::Unknown, Response::Refused)

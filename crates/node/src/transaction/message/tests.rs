@@ -51,8 +51,10 @@ fn only_a_time_that_was_read_lengthens_the_header() {
 
 #[test]
 fn an_error_of_the_link_is_no_refusal() {
-    let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99, db: Some(2) });
-    for refused in [conflict, Refused::BehindBlocked(300)] {
+    let lock = Conflict { partition: PartitionId(3), key: 99, db: Some(2) };
+    for refused in
+        [Refused::Conflict(lock), Refused::BehindBlocked(300, None), Refused::BehindBlocked(1, Some(lock))]
+    {
         assert_eq!(Response::decode(&Response::refusal(refused)), Response::Refused(refused));
     }
     assert_eq!(Response::decode(&Response::votes(Votes(5), b"m")), Response::Votes(Votes(5), b"m"));

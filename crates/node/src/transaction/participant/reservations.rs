@@ -87,7 +87,8 @@ impl Executor<'_> {
             && step.action != Action::Lock
             && state.is_owed_to_blocked(place, header.id, step.member, &intent, self.wall)
         {
-            return Err(Stop::Refused(Refused::BehindBlocked(step.member)));
+            let lock = (self.routing.map.feature_level() >= FeatureLevel::V0_3).then(|| step.conflict(lock));
+            return Err(Stop::Refused(Refused::BehindBlocked(step.member, lock)));
         }
         Ok(())
     }

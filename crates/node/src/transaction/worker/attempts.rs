@@ -413,7 +413,7 @@ impl TransactionRunner<'_> {
             let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
             group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
         }
-        if let (Refused::Conflict(_) | Refused::BehindBlocked(_), Some(speculation)) =
+        if let (Refused::Conflict(_) | Refused::BehindBlocked(..), Some(speculation)) =
             (refused, rounds.speculation)
         {
             group.earlier_results = speculation.into_results();
@@ -440,7 +440,7 @@ impl TransactionRunner<'_> {
                 group.late.add(lock, lateness);
                 group.needs_locks = true;
             }
-            Refused::BehindBlocked(member) => group.cut(usize::from(member)),
+            Refused::BehindBlocked(member, lock) => group.cut_behind_blocked(usize::from(member), lock),
             _ if group.client().is_none() && group.halve_pipeline(is_long) => {}
             _ if group.client().is_none() => {
                 for part in group.split(is_long) {

@@ -119,6 +119,8 @@ pub(crate) struct Group {
     pub(crate) members: Vec<Member>,
     /// Requests that were cut off; they become a transaction when this one has ended.
     pub(crate) rest: Vec<Member>,
+    /// The key from which woken clients are served before those.
+    reserved_before_rest: Option<Conflict>,
     pub(crate) phase: Phase,
     /// Creation time, by `SharedTransactions::next_age_us`. Retries keep it, so that it eventually becomes the oldest.
     pub(crate) age_us: u64,
@@ -170,6 +172,7 @@ impl Group {
             bytes_max: BYTES_MAX,
             members: vec![member],
             rest: Vec::new(),
+            reserved_before_rest: None,
             phase: Phase::Collecting,
             age_us,
             attempt: Attempt::default(),
@@ -325,7 +328,15 @@ impl Group {
             member.progress = Progress::default();
         }
         rest.append(&mut self.rest);
-        self.rest = rest;
+        (self.rest, self.reserved_before_rest) = (rest, None);
+    }
+
+    /// Like [`Group::cut`], before a request that has to follow the clients which earlier ones wake. A script would hold
+    /// other locks when it meets them again, and so start over: it first waits for their `lock`.
+    pub(crate) fn cut_behind_blocked(&mut self, at: usize, lock: Option<Conflict>) {
+        self.cut(at);
+        let has_script = self.rest.first().is_some_and(Member::has_scripts);
+        self.reserved_before_rest = lock.filter(|_| has_script && !planted("run-into-a-woken-client"));
     }
 
     /// The transaction of the requests that were cut off, if any.
@@ -337,6 +348,7 @@ impl Group {
             needs_locks: true,
             number: self.number,
             is_rest: true,
+            conflict: self.reserved_before_rest,
             earlier_results: std::mem::take(&mut self.earlier_results),
             ..first
         };

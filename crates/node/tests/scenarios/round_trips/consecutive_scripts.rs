@@ -33,7 +33,7 @@ fn a_hundred_take_a_few_round_trips_through_any_node() {
 /// The last child of each parent wakes a worker of the parents, which has to be served before the next one does.
 #[test]
 fn scripts_that_are_cut_off_behind_a_blocked_client_guess_what_they_have_seen() {
-    stdx::planted::guards_against(&["forget-an-attempt"], || {
+    stdx::planted::guards_against(&["forget-an-attempt", "run-into-a-woken-client"], || {
         let mut apart = Apart::far();
         let (queue, tag) = (apart.cluster.key_on(0, "queue"), apart.cluster.key_on(2, "parents"));
         let flow = ["SADD {@}#:children 0 1 2", "HSET {@}# delay 0", "ZADD {@}waiting 1 #"];
@@ -50,7 +50,7 @@ fn scripts_that_are_cut_off_behind_a_blocked_client_guess_what_they_have_seen() 
         assert_eq!(numbers(&String::from_iter(counted.replies[0].iter().map(text))), [0, 0, 1].repeat(6));
         assert!(workers.iter().all(|it| text(&apart.cluster.wait(*it)).contains("marker")));
         apart.cluster.check(workers[0], &format!("ZCARD {{{tag}}}marker"), "(1)");
-        assert!(counted.round_trips <= 33, "{} round trips", counted.round_trips);
+        assert!(counted.round_trips <= 28, "{} round trips", counted.round_trips);
     });
 }
 
