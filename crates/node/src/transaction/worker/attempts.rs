@@ -413,10 +413,8 @@ impl TransactionRunner<'_> {
             let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
             group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
         }
-        if let (Refused::Conflict(_) | Refused::BehindBlocked(..), Some(speculation)) =
-            (refused, rounds.speculation)
-        {
-            group.earlier_results = speculation.into_results();
+        if matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(..)) {
+            group.keep_results_of(rounds);
         }
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {

@@ -282,6 +282,15 @@ impl Group {
         self.locks_exclusively = true;
     }
 
+    /// Lets the next attempt guess what this one has seen.
+    pub(crate) fn keep_results_of(&mut self, rounds: Rounds) {
+        if let Some(speculation) = rounds.speculation {
+            // While the two share the earlier results, adding to those would copy them all.
+            drop(std::mem::take(&mut self.earlier_results));
+            self.earlier_results = speculation.into_results();
+        }
+    }
+
     /// Waiting for a contended lock first costs a short round; aborting on it undoes all work done elsewhere.
     pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
         let Some((conflict, left @ 1..)) = predecessor.contended else { return };
