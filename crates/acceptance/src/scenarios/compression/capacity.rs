@@ -8,6 +8,7 @@ use harness::generator::words;
 use harness::report::Report;
 use harness::resp_client::RespClient;
 use harness::servers::{DEFAULT_THREADS, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
+use std::time::{Duration, Instant};
 
 const LIMIT_BYTES: u64 = 200 << 20;
 const EACH_MIN: f64 = 2.0;
@@ -17,6 +18,7 @@ const AFTER_DRIFT_PERCENT_MIN: f64 = 85.0;
 const RESIDENT_PERCENT_MAX: f64 = 125.0;
 /// Two runs without compression differ by about as much.
 const RANDOM_PERCENT_MIN: f64 = 99.8;
+const SETTLING_MAX: Duration = Duration::from_secs(30);
 
 struct Cache {
     server: Running,
@@ -52,6 +54,20 @@ impl Cache {
             self.written += step;
         }
         Ok(self.client.count(&["DBSIZE"])? as f64)
+    }
+
+    /// Waits until it has evicted for its overhead, which it takes at least a second to tell from what is in transit.
+    fn await_limit(&mut self) -> Result<()> {
+        let started = Instant::now();
+        while let used = self.client.figure("memory", "used_memory")?
+            && used > LIMIT_BYTES + LIMIT_BYTES / 1_000
+        {
+            if started.elapsed() > SETTLING_MAX {
+                return Err(format!("{used} bytes are still in use after {SETTLING_MAX:?}").into());
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     fn ratio(&mut self) -> Result<f64> {
@@ -105,8 +121,10 @@ pub(super) fn check(context: &Context, corpora: &[Corpus], report: &mut Report) 
     let keys_with = |mode| -> Result<f64> {
         let mut cache = Cache::start(&ours, &["--compression", mode])?;
         cache.fill(&random)?;
-        // A node takes a second to count its overhead.
-        std::thread::sleep(std::time::Duration::from_millis(1_500));
+        cache.await_limit()?;
+        // It may have evicted for memory that is free again.
+        random.write(&mut cache.client, cache.written..cache.written + random.count_for(LIMIT_BYTES / 50))?;
+        cache.await_limit()?;
         Ok(cache.client.count(&["DBSIZE"])? as f64)
     };
     report.at_least(
