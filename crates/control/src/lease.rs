@@ -31,6 +31,7 @@ struct Held {
     holder: LeaseHolder,
     /// The map in force.
     map: Arc<ClusterMap>,
+    extended: Arc<tokio::sync::Notify>,
 }
 
 impl Held {
@@ -44,7 +45,8 @@ impl Held {
 /// Follows the map and renews the lease, for as long as this process is a member.
 pub(super) async fn run(core: Arc<Core>) {
     let held = Mutex::new(Held::default());
-    tokio::join!(follow_map(&core, &held), renew(&core, &held), watch(&core));
+    let extended = Arc::clone(&held.lock().extended);
+    tokio::join!(follow_map(&core, &held), renew(&core, &held), watch(&core, &extended));
 }
 
 async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
@@ -90,6 +92,7 @@ fn extend(core: &Core, held: &Held) {
         if takes_nothing_from(core.me.node, &held.map, &newest) { newest.version } else { held.map.version };
     if let Some(until) = held.holder.valid_until(version) {
         core.extend_lease(until);
+        held.extended.notify_waiters();
     }
 }
 
@@ -168,7 +171,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
 }
 
 /// Reports the loss and return of the lease, and changes of leader.
-async fn watch(core: &Arc<Core>) {
+async fn watch(core: &Arc<Core>, extended: &tokio::sync::Notify) {
     let mut was_held: Option<bool> = None;
     let mut lost_at = Mono::default();
     let mut voters_seen_at = Mono::default();
@@ -198,6 +201,10 @@ async fn watch(core: &Arc<Core>) {
                     voters_seen_at = now;
                     continue;
                 }
+                // The lease may have come back while the voters were asked.
+                if core.plane.may_serve(core.clock.mono()) {
+                    continue;
+                }
                 is_cut_off = true;
                 core.plane.set_cut_off(true);
                 core.events.error(
@@ -216,7 +223,12 @@ async fn watch(core: &Arc<Core>) {
         if is_held || was_held.is_some() {
             was_held = Some(is_held);
         }
-        sleep(RETRY_PAUSE * 2).await;
+        if is_cut_off {
+            // A node that has its lease again counts as ready, and must not refuse its clients any more.
+            let _ = timeout(RETRY_PAUSE * 2, extended.notified()).await;
+        } else {
+            sleep(RETRY_PAUSE * 2).await;
+        }
     }
 }
 
