@@ -65,7 +65,7 @@ fn step(core: &Arc<Core>) {
         return;
     };
     let map = core.raft.map();
-    let is_cut_off = leadership.quorum_acked_ago(core.clock.mono()) > QUORUM_TIMEOUT + core.round_trip() * 2;
+    let is_cut_off = check_quorum(core, leadership);
     if !map.is_bootstrapped() || (is_cut_off && !planted("decide-without-quorum")) {
         return;
     }
@@ -97,6 +97,17 @@ fn step(core: &Arc<Core>) {
             }
         }
     }
+}
+
+/// Returns whether this leader is cut off, or has just been stopped. It cannot have heard from absent members then,
+/// so returning nodes wait for those again.
+fn check_quorum(core: &Core, leadership: Leadership) -> bool {
+    let now = core.clock.mono();
+    let is_cut_off = leadership.quorum_acked_ago(now) > QUORUM_TIMEOUT + core.round_trip() * 2;
+    if is_cut_off && !planted("wait-for-a-holder-without-a-quorum") {
+        report(core, leadership.term, |leader_term| leader_term.returning.restart_waits(now));
+    }
+    is_cut_off
 }
 
 /// Runs `act` on the [`LeaderTerm`] of the current term, creating it if needed.

@@ -243,6 +243,39 @@ mod tests {
         assert!(end.is_some_and(|it| !it.is_whole), "{end:?}");
     }
 
+    /// The holder that is out of reach has writes which the log of the returning node may lack.
+    #[test]
+    fn time_without_a_quorum_is_no_part_of_the_wait_for_another_holder() {
+        stdx::planted::guards_against(&["wait-for-a-holder-without-a-quorum"], || {
+            let setup = Setup { is_persistent: true, copies: 2, clients: 0, ..Setup::of_seed(1, 3) };
+            let mut world = World::new(setup);
+            world.start_missing(3);
+            assert!(world.until(PATIENCE, |it| is_settled(it, 3) && crate::failover::has_voters(it)));
+            let leads = |it: &crate::machine::Machine| it.process.iter().any(|it| it.control.leads());
+            let leader = world.machines.iter().position(leads).unwrap();
+            let [crashed, holder] = [1, 2].map(|offset| (leader + offset) % 3);
+            let [crashed_id, holder_id] = [crashed, holder].map(|node| world.machines[node].id);
+            let is_shared = |it: &cluster::Assignment| !it.in_sync.contains(&world.machines[leader].id);
+            let shared = world.invariants.newest.assignments.iter().position(is_shared).unwrap();
+
+            world.end_process(crashed);
+            world.isolate(holder);
+            world.until(Duration::from_secs(1), |_| false);
+            world.start(crashed);
+            assert!(world.until(PATIENCE, |it| !it.invariants.newest.is_alive(holder_id)));
+            world.until(cluster::raft::LATE_START_MAX / 2, |_| false);
+            world.isolate(crashed);
+            world.until(cluster::raft::LATE_START_MAX * 2 / 5, |_| false);
+            world.repair_all();
+            world.isolate(holder);
+            world.until(cluster::raft::LATE_START_MAX / 2, |_| false);
+            world.repair_all();
+
+            assert!(world.until(PATIENCE, |it| it.invariants.newest.is_alive(crashed_id)));
+            assert_eq!(world.invariants.newest.assignments[shared].primary, Some(holder_id));
+        });
+    }
+
     /// Many runs meet these bugs, so no seed has to be kept.
     #[test]
     fn a_wrong_recovery_is_found() {

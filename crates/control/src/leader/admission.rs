@@ -9,7 +9,7 @@ use stdx::{MapVersion, NodeId, Seq, planted};
 use tokio::task::JoinSet;
 
 use super::returning::Admission;
-use super::{PROBE_TIMEOUT, report, with_leader_term};
+use super::{PROBE_TIMEOUT, check_quorum, report, with_leader_term};
 use crate::core::Core;
 use crate::rpc::{Answer, Request};
 use crate::{last_copy, leader::last_copies, settings};
@@ -28,6 +28,7 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
     if !knows_the_role_of_the_site(core, &member).await {
         return None;
     }
+    check_quorum(core, leadership);
     let now = core.clock.mono();
     let map = core.raft.map();
     match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {

@@ -63,7 +63,7 @@ struct Asker {
     last_copies: Vec<PartitionId>,
     /// Where the copies end that it would continue with on their own word, as of its last request.
     unconfirmed: Vec<(PartitionId, Seq)>,
-    /// When it asked first, and last.
+    /// When it asked first, or the leader last lacked a quorum; and when it asked last.
     since: Mono,
     at: Mono,
     /// It has to wait.
@@ -155,6 +155,11 @@ impl Returning {
     /// Notes that a node is loading its data, so that it will ask soon.
     pub(super) fn note_loading(&mut self, node: NodeId, now: Mono) {
         self.loading_at.insert(node, now);
+    }
+
+    /// The other holders get their time again.
+    pub(super) fn restart_waits(&mut self, now: Mono) {
+        self.askers.values_mut().for_each(|asker| asker.since = now);
     }
 
     /// Decides on a request of `member`. `is_heard`: whether a node has renewed its lease a moment ago.
