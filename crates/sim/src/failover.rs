@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use workload::{CommandLine, ExactlyOnce};
 
-use crate::run::is_settled;
+use crate::run::{is_settled, state};
 use crate::world::World;
 
 const CLIENTS: usize = 9;
@@ -119,9 +119,11 @@ impl Run<'_> {
         let deadline = self.world.now + PATIENCE;
         while !is_done(self.world) {
             if self.world.now > deadline {
-                return Err(failure.to_owned());
+                return Err(format!("{failure}: {}", state(self.world)));
             }
-            self.work(2 * THINK_TIME, false);
+            self.begin_pipelines(false);
+            // Beside clients, replicas have caught up only for moments.
+            self.world.until(THINK_TIME, &is_done);
         }
         Ok(())
     }
@@ -131,14 +133,18 @@ impl Run<'_> {
         while self.world.now < end {
             if is_burst || self.world.now >= next_at {
                 next_at = self.world.now + THINK_TIME;
-                for client in 0..self.world.loaders.len() {
-                    if self.is_idle(client) && (is_burst || self.world.random.chance(0.3)) {
-                        let pipeline = self.workload.begin(client);
-                        self.send(client, &pipeline);
-                    }
-                }
+                self.begin_pipelines(is_burst);
             }
             self.world.step();
+        }
+    }
+
+    fn begin_pipelines(&mut self, is_burst: bool) {
+        for client in 0..self.world.loaders.len() {
+            if self.is_idle(client) && (is_burst || self.world.random.chance(0.3)) {
+                let pipeline = self.workload.begin(client);
+                self.send(client, &pipeline);
+            }
         }
     }
 
