@@ -264,6 +264,7 @@ impl Stream {
         self.last = id;
         self.added += 1;
         if self.newest.is_none_or(|newest| newest < id) {
+            self.newest = Some(id);
             self.store(id, fields);
         } else {
             self.insert(id, fields);
@@ -272,30 +273,32 @@ impl Stream {
 
     /// Stores an entry before others, unless it exists. Needed for snapshot parts that arrive after later
     /// appends, and for replaying, over a state that has some, appends made after the last id was set back.
+    #[cold]
     fn insert(&mut self, id: StreamId, fields: Elements<'_>) {
         if let Some((&first, block)) = self.blocks.range_mut(..=id).next_back()
-            && (block.has_room(fields) || block.reaches(first, id))
+            && let Some(next) = block.first_from(first, id)
         {
-            self.block_bytes -= block.heap_bytes();
-            self.len += u64::from(block.insert(first, id, fields));
-            self.block_bytes += block.heap_bytes();
-            return;
+            if next == id {
+                return;
+            }
+            // Any number of entries may follow into this gap.
+            let later = block.split_off(first, next);
+            self.block_bytes += later.heap_bytes();
+            self.blocks.insert(next, later);
         }
-        let block = Block::of(id, fields);
-        self.block_bytes += block.heap_bytes();
-        self.blocks.insert(id, block);
-        self.len += 1;
+        self.store(id, fields);
     }
 
-    /// Stores an entry behind all others.
+    /// Stores an entry behind all others of its block, or in a new one.
     fn store(&mut self, id: StreamId, fields: Elements<'_>) {
         self.len += 1;
-        self.newest = Some(id);
-        if let Some(mut last) = self.blocks.last_entry() {
-            let first = *last.key();
-            let block = last.get_mut();
+        let before = match self.newest == Some(id) {
+            true => self.blocks.last_entry().map(|last| (*last.key(), last.into_mut())),
+            false => self.blocks.range_mut(..=id).next_back().map(|(first, block)| (*first, block)),
+        };
+        if let Some((first, block)) = before {
             self.block_bytes -= block.heap_bytes();
-            let has_room = block.has_room(fields);
+            let has_room = block.has_room(fields) || block.count() == 0;
             if has_room {
                 block.push(first, id, fields);
             } else {

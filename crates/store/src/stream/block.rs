@@ -107,32 +107,30 @@ impl Block {
         self.listpack_bytes += listpack_bytes(first, id, fields, is_alike) as u32;
     }
 
-    /// Adds an entry in its place, unless it is there.
-    pub(super) fn insert(&mut self, first: StreamId, id: StreamId, fields: Elements<'_>) -> bool {
-        let mut entries = self.entries(first);
-        let mut at = self.head_len as usize;
-        while let Some(entry) = entries.next()
-            && entry.id() <= id
-        {
-            if entry.id() == id {
-                return false;
-            }
-            at = self.bytes.len() - entries.rest.len();
-        }
-        let mut bytes = Vec::new();
-        let is_alike = self.has_fields(fields);
-        Encoded::new(first, id, fields, is_alike).push_to(&mut bytes);
-        self.bytes.splice(at..at, bytes);
-        self.count += 1;
-        self.added += 1;
-        self.last = self.last.max(id);
-        self.listpack_bytes += listpack_bytes(first, id, fields, is_alike) as u32;
-        true
+    /// The first id among its entries that is not less than this one.
+    pub(super) fn first_from(&self, first: StreamId, id: StreamId) -> Option<StreamId> {
+        self.entries(first).map(|entry| entry.id()).find(|it| *it >= id)
     }
 
-    /// Whether there is an entry with this id or a greater one.
-    pub(super) fn reaches(&self, first: StreamId, id: StreamId) -> bool {
-        self.entries(first).any(|entry| entry.id() >= id)
+    /// Moves the entry with this id, and those behind it, to a new block.
+    pub(super) fn split_off(&mut self, first: StreamId, id: StreamId) -> Block {
+        let mut entries = self.entries(first);
+        let (mut end, mut last, mut later) = (self.head_len as usize, first, None::<Block>);
+        while let Some(entry) = entries.next() {
+            if entry.id() < id {
+                (end, last) = (self.bytes.len() - entries.rest.len(), entry.id());
+                continue;
+            }
+            let words: Vec<&[u8]> = entry.fields().flat_map(<[_; 2]>::from).collect();
+            match &mut later {
+                Some(later) => later.push(id, entry.id(), Elements::words(&words)),
+                None => later = Some(Block::of(id, Elements::words(&words))),
+            }
+        }
+        let later = later.expect("it has that entry");
+        self.bytes.truncate(end);
+        (self.count, self.last) = (self.count - later.count, last);
+        later
     }
 
     /// Removes an entry, if it is there.
@@ -177,7 +175,7 @@ impl Block {
         self.before_bytes(self.bytes.len()..self.bytes.len())
     }
 
-    /// The inverse of inserting or removing entries with these ids.
+    /// The inverse of removing or replacing the entries with these ids.
     pub(super) fn before(&self, first: StreamId, ids: RangeInclusive<StreamId>) -> BlockUndo {
         let mut entries = self.entries(first);
         let (mut start, mut end) = (self.head_len as usize, self.head_len as usize);

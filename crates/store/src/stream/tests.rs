@@ -281,6 +281,58 @@ fn the_last_id_can_be_set_back() {
     pair.check(&mut Random::seeded(1));
 }
 
+fn set_back(stream: &mut Stream) {
+    let set = StreamChange::SetId { last: StreamId::MIN, added: stream.added, deleted: StreamId::MIN };
+    stream.change(set, &mut Vec::new());
+}
+
+/// As when the parts of a snapshot arrive behind a later `XADD`.
+#[test]
+fn entries_that_fill_a_gap_get_blocks_like_any_others() {
+    const ENTRIES: u64 = 5_000;
+    for value in [&[b'v'; 400][..], b"v"] {
+        let words = [b"field", value];
+        let (mut in_order, mut filled) = (Stream::new(), Stream::new());
+        (1..=ENTRIES).for_each(|ms| in_order.append(id(ms, 0), Elements::words(&words)));
+        for ms in [1, ENTRIES].into_iter().chain(2..ENTRIES) {
+            set_back(&mut filled);
+            filled.append(id(ms, 0), Elements::words(&words));
+        }
+        filled.check();
+        assert_eq!(filled.len(), ENTRIES);
+        assert!(filled.blocks.values().all(|block| block.count() <= 100));
+        assert!(filled.memory_bytes() <= in_order.memory_bytes() * 102 / 100);
+    }
+}
+
+#[test]
+fn entries_are_inserted_anywhere_and_rolled_back() {
+    let shape = |stream: &Stream| -> Vec<_> {
+        let ids = |first, block: &Block| block.entries(first).map(|it| it.id()).collect::<Vec<_>>();
+        stream.blocks.iter().map(|(first, it)| (*first, it.last, ids(*first, it))).collect()
+    };
+    let (mut random, mut pair) = (Random::seeded(1), Pair::new());
+    (1..=300).for_each(|ms| pair.append(id(3 * ms, 0), fields(&mut random, 3, 40)));
+    for _ in 0..1_500 {
+        let (id, fields) = (id(1 + random.below(900), 0), fields(&mut random, 3, 40));
+        if random.below(3) == 0 {
+            pair.delete(&[id]);
+            continue;
+        }
+        set_back(&mut pair.stream);
+        let words: Vec<&[u8]> = fields.iter().flat_map(|(field, value)| [&field[..], value]).collect();
+        let (change, before) =
+            (StreamChange::Append { id, fields: Elements::words(&words) }, shape(&pair.stream));
+        let undo = pair.stream.change_recorded(change, &mut pair.remains);
+        pair.stream.roll_back(undo, &mut pair.remains);
+        pair.stream.check();
+        assert_eq!(shape(&pair.stream), before);
+        pair.stream.change(change, &mut pair.remains);
+        pair.model.entry(id).or_insert(fields);
+        pair.check(&mut random);
+    }
+}
+
 #[test]
 fn a_trim_around_needed_entries_ends_with_the_first_block_that_cannot_go_whole() {
     let mut stream = Stream::new();

@@ -20,8 +20,8 @@ pub(crate) struct StreamUndo {
     added: u64,
     group_bytes: usize,
     pending: usize,
-    /// The block that an append has begun.
-    new_block: Option<StreamId>,
+    /// The block that an append has begun, and the one that it has split off.
+    new_blocks: [Option<StreamId>; 2],
     /// Blocks that are gone, as they were then.
     removed_blocks: BTreeMap<StreamId, Block>,
     /// Changes within blocks, oldest first.
@@ -43,14 +43,20 @@ impl Stream {
         let mut undo = StreamUndo::of(self);
         match change {
             StreamChange::Append { id, fields } => {
-                let blocks = self.blocks.len();
+                let (blocks, mut next) = (self.blocks.len(), None);
                 if let Some((&first, block)) = self.blocks.range(..=id).next_back() {
-                    let is_newest = self.newest.is_none_or(|newest| newest < id);
-                    let edit = if is_newest { block.before_push() } else { block.before(first, id..=id) };
+                    let edit = if self.newest.is_none_or(|newest| newest < id) {
+                        block.before_push()
+                    } else {
+                        next = block.first_from(first, id).filter(|next| *next > id);
+                        block.before(first, id..=StreamId::MAX)
+                    };
                     undo.edits.push((first, edit));
                 }
                 self.append(id, fields);
-                undo.new_block = (self.blocks.len() > blocks).then_some(id);
+                let split_off = next.filter(|_| self.blocks.len() > blocks);
+                let has_begun = self.blocks.len() > blocks + usize::from(split_off.is_some());
+                undo.new_blocks = [has_begun.then_some(id), split_off];
             }
             StreamChange::Delete { ids } => {
                 for id in ids.iter() {
@@ -86,7 +92,7 @@ impl Stream {
 
     /// Restores what was there before the last change that is not rolled back yet.
     pub(crate) fn roll_back(&mut self, undo: StreamUndo, remains: &mut Vec<Remains>) {
-        if let Some(block) = undo.new_block.and_then(|first| self.blocks.remove(&first)) {
+        for block in undo.new_blocks.iter().flatten().filter_map(|first| self.blocks.remove(first)) {
             self.block_bytes -= block.heap_bytes();
         }
         for (first, block) in undo.removed_blocks {
@@ -216,7 +222,7 @@ impl StreamUndo {
             added,
             group_bytes,
             pending,
-            new_block: None,
+            new_blocks: [None; 2],
             removed_blocks: BTreeMap::new(),
             edits: Vec::new(),
             removed_group: None,
