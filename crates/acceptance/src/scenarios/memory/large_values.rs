@@ -131,11 +131,14 @@ struct Caller<'a> {
 impl Caller<'_> {
     fn call_all<'l>(&mut self, lines: impl Iterator<Item = &'l str>, report: &mut Report) -> Result<()> {
         let (mut highest, mut slowest, mut unsuited) = ((0.0, ""), (Duration::ZERO, ""), Vec::new());
+        let mut previous = "";
         for (number, line) in lines.enumerate() {
             let other = format!("other:{number}");
             if bytes_of(&mut self.client, &self.key)?.abs_diff(self.bytes) > self.bytes / 8 {
-                self.kind.fill(&mut self.client, &self.key, VALUE_BYTES)?;
+                let filled = self.kind.fill(&mut self.client, &self.key, VALUE_BYTES);
+                filled.map_err(|error| format!("after `{previous}`: {error}{}", memory_of(self.nodes)))?;
             }
+            previous = line;
             let request = self.request(line, &other)?;
             if request.len() > MEGABYTE && line.contains("OTHER") {
                 // It brings the large value itself.
@@ -196,6 +199,12 @@ impl Caller<'_> {
             _ => word.replace("KEY", &self.key).replace("FIRST", &element(1)).into(),
         })
     }
+}
+
+/// What the nodes say of their memory.
+fn memory_of(nodes: &[Node]) -> String {
+    let info = |node: &Node| exchange(&node.address, b"INFO memory\r\n").unwrap_or_default();
+    nodes.iter().map(|node| String::from_utf8_lossy(&info(node)).replace("\r\n", " ") + "\n").collect()
 }
 
 /// The replies to a request, which are too long to decode piece by piece.
