@@ -24,6 +24,7 @@ const WORKERS: u64 = 50;
 /// The workers' target, as a share of their rate on Valkey.
 const RATIO_MIN: f64 = 0.8;
 const TOGETHER_DB: u64 = 1;
+const QUEUE_NAMES_MAX: u32 = 100;
 
 /// Name, interpreter and script, from the repository's root; the jobs of one run, and their kind.
 const FRAMEWORKS: [(&str, &str, &str, u64, Option<&str>); 6] = [
@@ -54,12 +55,14 @@ fn measure(context: &Context) -> Result<Report> {
     let options = Options { round_trip: ROUND_TRIP, ..Options::nodes(3) }
         .flag("--store", &format!("jobs DB {TOGETHER_DB} PLACEMENT together"));
     let cluster = Cluster::formed(&context.binary, &options)?;
-    let primary = primary_of_jobs(&cluster)?;
+    let primary = primary_of(&cluster, TOGETHER_DB, "probe")?;
+    let parents = distant_queue(&cluster)?;
     let node = |index: usize| cluster.nodes[index % cluster.nodes.len()].address.resp;
     let mut report = Report::default();
     let is_chosen = |name: &str| context.families.is_empty() || context.families.iter().any(|it| it == name);
     for (name, interpreter, script, jobs, kind) in FRAMEWORKS.into_iter().filter(|it| is_chosen(it.0)) {
         let jobs = context.operations(jobs, jobs / 20);
+        let kind = kind.map(|kind| [kind, &parents]);
         let mut turns: [Vec<[f64; 2]>; 4] = Default::default();
         for round in 0..context.rounds(3, 1) as usize {
             let places = [
@@ -87,16 +90,28 @@ fn measure(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// The node whose INFO counts the store's key as its own.
-fn primary_of_jobs(cluster: &Cluster) -> Result<usize> {
+/// The node whose INFO counts a key as its own.
+fn primary_of(cluster: &Cluster, db: u64, key: &str) -> Result<usize> {
     for (index, node) in cluster.nodes.iter().enumerate() {
         let mut client = RespClient::connect(node.address.resp, TIMEOUT)?;
-        let info = execute(&mut client, &["SELECT jobs", "SET probe 1", "INFO keyspace"])?;
-        if matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains("db1:keys=1,")) {
+        let commands = ["FLUSHALL", &format!("SELECT {db}"), &format!("SET {key} 1"), "INFO keyspace"];
+        let (info, counted) = (execute(&mut client, &commands)?, format!("db{db}:keys=1,"));
+        if matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains(&counted)) {
             return Ok(index);
         }
     }
-    Err("no node is the primary of the store".into())
+    Err(format!("no node is the primary of {key}").into())
+}
+
+/// A name for the parents of flows, with another primary than the queue of their children. That is the slower case.
+fn distant_queue(cluster: &Cluster) -> Result<String> {
+    let of_children = primary_of(cluster, 0, "bull:rate:probe")?;
+    for name in (0..QUEUE_NAMES_MAX).map(|number| format!("parents{number}")) {
+        if primary_of(cluster, 0, &format!("bull:{name}:probe"))? != of_children {
+            return Ok(name);
+        }
+    }
+    Err("all queues have the same primary".into())
 }
 
 /// Runs a script; the jobs that it has enqueued, and worked off, in a second.
@@ -106,14 +121,14 @@ fn rates(
     server: SocketAddr,
     db: u64,
     jobs: u64,
-    kind: Option<&str>,
+    kind: Option<[&str; 2]>,
 ) -> Result<[f64; 2]> {
     execute(&mut RespClient::connect(server, TIMEOUT)?, &["FLUSHALL"])?;
     let output = Command::new("timeout")
         .arg(SCRIPT_SECONDS_MAX)
         .args(command)
         .args([server.port().into(), db, jobs, WORKERS].map(|number| number.to_string()))
-        .args(kind)
+        .args(kind.iter().flatten())
         .current_dir(&context.root)
         .env("CLIENT_MODULES", context.root.join(".tools/node"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
