@@ -7,6 +7,7 @@
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
 use crate::base::{Published, ReplyTo, SlabId, TransactionId};
+use crate::execute::Suspended;
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::locks::Mode;
 use crate::transaction::round::Slot;
@@ -244,12 +245,15 @@ impl Group {
         self.members[0].pipelined.is_some()
     }
 
+    /// The script that has begun and not ended.
+    pub(crate) fn script(&self) -> Option<&Suspended> {
+        Some(&self.members.get(self.attempt.at)?.progress.script.as_ref()?.suspended)
+    }
+
     /// Whether one script has by itself run past `busy-reply-threshold`.
     pub(crate) fn is_busy(&self, env: &Env) -> bool {
-        let script = self.members.get(self.attempt.at).and_then(|member| member.progress.script.as_ref());
-        script
-            .zip(env.limits.busy_after)
-            .is_some_and(|(script, limit)| env.now.since(script.suspended.began_at) >= limit)
+        let limit = env.limits.busy_after;
+        self.script().zip(limit).is_some_and(|(script, limit)| env.now.since(script.began_at) >= limit)
     }
 
     /// Whether a conflict has aborted it.
