@@ -189,10 +189,12 @@ impl TransactionRunner<'_> {
                 return Ok(KILLED.to_vec());
             }
             self.answer(script, question, attempt, context)?;
+            // Requests that only share a transaction are not long because they are many.
+            let before = if context.is_shared { attempt.before_member.script_time } else { Duration::ZERO };
             if is_tick
                 && !attempt.has_named_locks
                 && self.env.routing.orders_time()
-                && script_time > INLINE_MAX
+                && script_time > before + INLINE_MAX
             {
                 attempt.early_locks = Some(EarlyLocks::LongScript);
                 return Err(Pause::Round);
