@@ -57,6 +57,38 @@ void luaH_free (",
 
 LUA_API int lua_gettop (",
     },
+    // Where the running C function was called. If the next instruction tests its result, also which outcome has more
+    // code behind it: 1 if it equals `number`, 2 if it does not, 3 if it is true and no variable keeps it. Else 0.
+    Patch {
+        file: "ldebug.c",
+        old: "LUA_API int lua_getstack (",
+        new: "/* Whether the instructions that a conditional jump skips are the way on, and no early return or a `false`. */
+static int leads_on (const Proto *p, int jump) {
+  const int skipped = GETARG_sBx(p->code[jump]), end = jump + skipped;
+  if (skipped <= 0) return 1;
+  if (GET_OPCODE(p->code[end]) == OP_LOADBOOL && GETARG_C(p->code[end])) return 0;
+  return GET_OPCODE(p->code[end]) != OP_RETURN || skipped >= p->sizecode - end;
+}
+
+LUA_API int lua_callsite (lua_State *L, unsigned *site, lua_Number *number) {
+  const CallInfo *caller = L->ci - 1;
+  if (!isLua(caller)) return 0;
+  const Proto *p = ci_func(caller)->l.p;
+  const int pc = pcRel(caller->savedpc, p), result = GETARG_A(p->code[pc]);
+  *site = (unsigned)p->linedefined << 16 ^ (unsigned)(pc + 1);
+  if (GET_OPCODE(p->code[pc]) != OP_CALL || L->ci->nresults != 1) return 0;
+  const Instruction test = p->code[pc + 1];
+  const int a = GETARG_A(test), b = GETARG_B(test), c = GETARG_C(test), other = b == result ? c : b;
+  if (GET_OPCODE(test) == OP_TEST && a == result)
+    return leads_on(p, pc + 2) != c && luaF_getlocalname(p, result + 1, pc + 1) == NULL ? 3 : 0;
+  if (GET_OPCODE(test) != OP_EQ || (b != result && c != result) || !ISK(other)) return 0;
+  if (!ttisnumber(&p->k[INDEXK(other)])) return 0;
+  *number = nvalue(&p->k[INDEXK(other)]);
+  return leads_on(p, pc + 2) != a ? 1 : 2;
+}
+
+LUA_API int lua_getstack (",
+    },
     // CVE-2025-49844: the collector could free a chunk's name during parsing. Keep it on the stack.
     Patch {
         file: "lparser.c",

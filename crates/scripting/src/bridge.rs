@@ -12,6 +12,7 @@
 pub(crate) mod entry;
 pub(crate) mod native;
 
+use crate::call_site::{CallSite, lua_isstatement};
 use crate::limits::STACK_SLOTS_MAX;
 use crate::raise::Reply as Raised;
 use crate::session::Words;
@@ -34,11 +35,6 @@ const PLAIN_BYTES_MAX: usize = 16 * 1024;
 const PLAIN_DEPTH_MAX: usize = 4;
 /// Capacity of the reply buffer that is kept between runs.
 const REPLY_BYTES_KEPT_MAX: usize = 64 * 1024;
-
-unsafe extern "C" {
-    /// Added to Lua by `build.rs`.
-    fn lua_isstatement(state: *mut lua_State) -> c_int;
-}
 
 /// The state that a script and its host share.
 pub(crate) struct Line {
@@ -345,11 +341,10 @@ unsafe extern "C-unwind" fn command(state: *mut lua_State) -> c_int {
     // past destructors: all is dropped before `push` and `lua_call`, and `call_host` never longjmps.
     unsafe {
         let line = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Line>();
-        let is_for_effect = lua_isstatement(state) != 0;
-        if call_host(line, state, is_for_effect) {
+        if call_host(line, state) {
             // Nothing changes the reply before the next command.
             let mut reply: &[u8] = &*line.reply.as_ptr();
-            if is_for_effect && !reply.starts_with(b"-") {
+            if lua_isstatement(state) != 0 && !reply.starts_with(b"-") {
                 return 0;
             }
             if push(state, &mut reply, 0) {
@@ -367,7 +362,7 @@ unsafe extern "C-unwind" fn command(state: *mut lua_State) -> c_int {
 ///
 /// # Safety
 /// `state` runs a function.
-unsafe fn call_host(line: &Line, state: *mut lua_State, is_for_effect: bool) -> bool {
+unsafe fn call_host(line: &Line, state: *mut lua_State) -> bool {
     let run = || {
         // SAFETY: as for this function.
         unsafe { take_words(&mut line.words.borrow_mut(), state) }?;
@@ -377,10 +372,8 @@ unsafe fn call_host(line: &Line, state: *mut lua_State, is_for_effect: bool) -> 
         reply.shrink_to(REPLY_BYTES_KEPT_MAX);
         let version = if line.is_resp3.get() { Version::Resp3 } else { Version::Resp2 };
         let (words, out) = (line.words.borrow(), &mut Reply::new(&mut reply, version));
-        match is_for_effect {
-            true => host.get().call_for_effect(&words.slices(), out),
-            false => host.get().call(&words.slices(), out),
-        }
+        // SAFETY: as for this function, within which the host returns.
+        host.get().call_from(&|| unsafe { CallSite::of(state) }, &words.slices(), out);
         Ok(version == Version::Resp2 && reply.len() <= PLAIN_BYTES_MAX)
     };
     let (outcome, is_plain) = match catch_unwind(AssertUnwindSafe(run)) {

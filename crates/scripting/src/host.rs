@@ -1,5 +1,6 @@
 //! What a script reaches outside of Lua.
 
+use crate::CallSite;
 use protocol::Reply;
 use std::time::Duration;
 
@@ -41,9 +42,8 @@ pub trait Host {
     /// in [`crate::Refusal`]. `reply` has the protocol version that the script chose with `redis.setresp`.
     fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>);
 
-    /// Like [`Host::call`], for a call that is a statement of its own. The script can tell only whether the reply is
-    /// an error, so any other reply may stand for the true one.
-    fn call_for_effect(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
+    /// What a script calls. It is [`Host::call`] unless the host wants to know the `site`.
+    fn call_from(&mut self, _site: &dyn Fn() -> CallSite, words: &[&[u8]], reply: &mut Reply<'_>) {
         self.call(words, reply);
     }
 

@@ -68,6 +68,7 @@ mod arguments;
 mod base;
 mod bits;
 mod bridge;
+mod call_site;
 mod checkpoint;
 mod cjson;
 mod cmsgpack;
@@ -96,6 +97,7 @@ mod stack;
 mod strings;
 mod structs;
 
+pub use call_site::{CallSite, Usage};
 pub use engine::{Engine, Settings};
 pub use error::ScriptError;
 pub use flags::Flags;

@@ -237,6 +237,11 @@ impl BlockedClients {
         }
     }
 
+    /// A transaction's writes to this key have been undone.
+    pub(crate) fn forget_writer(&mut self, place: Place) {
+        self.queues.get_mut(&place).into_iter().for_each(|queue| queue.writer = None);
+    }
+
     /// The reserved keys of this hash, in any database.
     pub(crate) fn reserved_places(&self, hash: u64) -> Vec<Place> {
         self.reserved.iter().copied().filter(|place| place.1 == hash).collect()

@@ -8,7 +8,7 @@
 //! of Forget    for each record: id 16 | partition u16
 //! of FindCompletions and OpenRequests   argument 1: sender u64 | ascending sequences, u64 each
 //! reply        code u8 | for a step that ran: unchanged for ns u64, one argument for each operation,
-//!              and optionally one with the nanoseconds of each, u64
+//!              optionally one with the nanoseconds of each, u64, and then optionally one with a refusal
 //! ```
 //!
 //! The frame's routes name the partitions concerned. A reply that begins with `-` is a link error.
@@ -357,6 +357,12 @@ impl Response<'_> {
             bytes.extend_from_slice(&len.to_le_bytes());
             bytes.extend_from_slice(times.as_flattened());
         }
+    }
+
+    /// From feature level 9: appends, behind the times, that a step on guesses has gone on where any other is
+    /// refused with [`Refused::BehindBlocked`]. Its operations must be undone.
+    pub(crate) fn add_overtaking(bytes: &mut Vec<u8>, refused: Refused) {
+        bytes.extend_from_slice(&Argv::copy_of(&[&Response::refusal(refused)]).bytes);
     }
 
     /// Completes what [`Response::begin`] has made.

@@ -91,6 +91,8 @@ pub(crate) struct Step {
     is_in_burst: bool,
     /// The lock at which it has just stopped, and since when that has been held.
     pub(crate) awaited: Option<(Conflict, Mono)>,
+    /// The first refusal that it leaves to the coordinator: see [`Response::add_overtaking`].
+    overtaking: Option<Refused>,
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,
     /// The nanoseconds of each operation that has run.
@@ -136,6 +138,7 @@ impl Step {
             orders_events: false,
             is_in_burst: false,
             awaited: None,
+            overtaking: None,
             rename_id: None,
             staged_in: None,
             request_id: None,
@@ -258,6 +261,7 @@ impl Executor<'_> {
         step.time.waiting = None;
         let times = std::mem::take(&mut step.times);
         Response::add_times(&mut step.out, &times);
+        step.overtaking.take().into_iter().for_each(|it| Response::add_overtaking(&mut step.out, it));
         self.end_step(step, participants)
     }
 

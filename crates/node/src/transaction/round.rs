@@ -4,7 +4,7 @@
 //! takes one round, which ends with the prepare. With [`Speculation`] they wait in its log until they are flushed.
 
 use super::common_prefix::CommonPrefix;
-use super::message::{Action, End, Header, Kind, encode_partitions};
+use super::message::{Action, End, Header, Kind, Refused, Response, encode_partitions};
 use super::plan::EmptyParts;
 use super::speculation::{Need, Outgoing, Planned, Purpose, Speculation};
 use super::timers::{Spent, Timer, Timers};
@@ -12,6 +12,7 @@ use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::shared::Routing;
 use crate::transaction::Operation;
 use crate::wire::Route;
+use scripting::CallSite;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::{DatabaseSet, NodeId, PartitionId};
@@ -176,10 +177,10 @@ impl Rounds {
         self.speculation.as_ref().map_or(0, |it| it.mark())
     }
 
-    /// The mark of a command's first operation.
+    /// The mark of the first operation of a command, which a script may have called from a `site`.
     #[inline]
-    pub(crate) fn begin_command(&mut self) -> usize {
-        self.speculation.as_mut().map_or(0, |it| it.begin_command())
+    pub(crate) fn begin_command(&mut self, site: CallSite) -> usize {
+        self.speculation.as_mut().map_or(0, |it| it.begin_command(site))
     }
 
     /// Tries to go on without a round, although the operations from `mark` on are needed. Returns what is assumed
@@ -333,7 +334,13 @@ impl Rounds {
             ran(of_member[0].member, total);
         }
         slots.clear();
-        true
+        match (rest.next().map(Response::decode), &mut self.speculation) {
+            (Some(Response::Refused(Refused::BehindBlocked(member, Some(lock)))), Some(speculation)) => {
+                speculation.note_overtaking(participant, member, lock);
+                true
+            }
+            (other, _) => other.is_none(),
+        }
     }
 
     /// A result that has come; it can be taken once.

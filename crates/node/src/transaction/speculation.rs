@@ -23,10 +23,11 @@ pub(crate) use self::earlier::EarlierResults;
 
 use self::predictor::{Names, Prediction, Predictor};
 use super::Operation;
-use super::message::{Action, SKIPPED, digest_in_any_order, digest_of};
+use super::message::{Action, Conflict, SKIPPED, digest_in_any_order, digest_of};
 use super::round::Slot;
 use super::timers::{Spent, Timer};
 use crate::base::{Argv, ArgvIter};
+use scripting::CallSite;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -164,6 +165,8 @@ struct Share {
     ahead: VecDeque<Logged>,
     /// It has run operations that are no longer in the log.
     needs_undo: bool,
+    /// It has run one before blocked clients that had to be served first.
+    has_overtaken: bool,
 }
 
 fn is_error(result: &[u8]) -> bool {
@@ -192,6 +195,8 @@ pub(crate) struct Speculation {
     has_assumptions: bool,
     has_ever_assumed: bool,
     first_wrong: Option<usize>,
+    /// A key that clients are blocked on, and that several requests of a run have used.
+    awaited_key: Option<Conflict>,
     bytes: usize,
     bytes_max: usize,
     /// The log goes back to the attempt's start, so there can be another run.
@@ -222,6 +227,7 @@ impl Speculation {
             has_assumptions: false,
             has_ever_assumed: false,
             first_wrong: None,
+            awaited_key: None,
             bytes: 0,
             bytes_max,
             is_whole: true,
@@ -319,7 +325,8 @@ impl Speculation {
     }
 
     /// Like [`Speculation::mark`], but earlier marks are of no more use.
-    pub(super) fn begin_command(&mut self) -> usize {
+    pub(super) fn begin_command(&mut self, site: CallSite) -> usize {
+        self.predictor.site = site;
         if (!self.is_whole || self.bytes > self.bytes_max)
             && !self.has_pending()
             && self.shares.iter().all(|it| it.ahead.is_empty())
@@ -538,7 +545,7 @@ impl Speculation {
             None => true,
         };
         if !is_right {
-            self.first_wrong = Some(self.first_wrong.map_or(at, |first| first.min(at)));
+            self.first_wrong = self.first_wrong.into_iter().chain([at]).min();
         }
         let result = foreseen.unwrap_or_else(|| {
             self.bytes += result.len();
@@ -547,6 +554,21 @@ impl Speculation {
         self.bytes += usize::from(self.predictor.learn(logged.names, &result)) * TABLE_BYTES;
         (logged.outcome, logged.spent) = (Outcome::Known(result), spent);
         logged.slot.take()
+    }
+
+    /// A participant has let this request use a key before the clients that earlier ones wake. That makes the run wrong.
+    pub(super) fn note_overtaking(&mut self, participant: usize, member: u16, key: Conflict) {
+        let at = self.log.partition_point(|it| it.member < member);
+        if !planted("overtake-blocked-clients-on-a-guess") {
+            self.first_wrong = self.first_wrong.into_iter().chain([at]).min();
+            self.shares[participant].has_overtaken = true;
+            self.awaited_key = Some(key);
+        }
+    }
+
+    /// The key of [`Speculation::note_overtaking`], once the present run has written to it.
+    pub(crate) fn woken_key(&self) -> Option<Conflict> {
+        self.awaited_key.filter(|lock| self.predictor.has_written(lock.key))
     }
 
     /// Judges the run after a round; `None` if that has settled nothing.
@@ -588,6 +610,11 @@ impl Speculation {
             self.shares[logged.participant].ahead.push_front(logged);
         }
         (self.executed, self.executed_here, self.made_before_round) = (0, 0, 0);
+        for participant in 0..self.shares.len() {
+            if std::mem::take(&mut self.shares[participant].has_overtaken) {
+                self.diverge(participant);
+            }
+        }
         Some(Review::Wrong)
     }
 }

@@ -10,7 +10,7 @@ use commands::Args;
 use commands::acl::{User, check_command};
 use commands::dialect::Dialect;
 use protocol::{Reply, Version};
-use scripting::{Host, Level, Libraries, Tick};
+use scripting::{CallSite, Host, Level, Libraries, Tick};
 use smallvec::SmallVec;
 use std::io;
 use std::sync::Arc;
@@ -28,8 +28,7 @@ const IDLE_CALLS: u32 = 100;
 pub(crate) struct Called {
     pub(crate) argv: Argv,
     pub(crate) version: Version,
-    /// See [`Host::call_for_effect`].
-    pub(crate) is_for_effect: bool,
+    pub(crate) site: CallSite,
 }
 
 /// What a script is suspended for.
@@ -269,11 +268,11 @@ impl Asking<'_> {
         answer
     }
 
-    fn ask_for_reply(&mut self, argv: &[&[u8]], is_for_effect: bool, reply: &mut Reply<'_>) {
+    fn ask_for_reply(&mut self, argv: &[&[u8]], site: CallSite, reply: &mut Reply<'_>) {
         let Some(argv) = self.dialect.0.translate(argv) else {
             return reply.error(scripting::Refusal::UnknownCommand.text());
         };
-        let called = Called { argv: Argv::copy_of(&argv), version: reply.version(), is_for_effect };
+        let called = Called { argv: Argv::copy_of(&argv), version: reply.version(), site };
         match self.ask(Question::Call(called)) {
             Some(Answer::Reply(answer, db)) => {
                 self.db = db;
@@ -286,11 +285,11 @@ impl Asking<'_> {
 
 impl Host for Asking<'_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
-        self.ask_for_reply(argv, false, reply);
+        self.ask_for_reply(argv, CallSite::default(), reply);
     }
 
-    fn call_for_effect(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
-        self.ask_for_reply(argv, true, reply);
+    fn call_from(&mut self, site: &dyn Fn() -> CallSite, argv: &[&[u8]], reply: &mut Reply<'_>) {
+        self.ask_for_reply(argv, site(), reply);
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {

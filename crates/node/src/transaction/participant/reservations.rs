@@ -88,7 +88,12 @@ impl Executor<'_> {
             && state.is_owed_to_blocked(place, header.id, step.member, &intent, self.wall)
         {
             let lock = (self.routing.map.feature_level() >= FeatureLevel::V0_3).then(|| step.conflict(lock));
-            return Err(Stop::Refused(Refused::BehindBlocked(step.member, lock)));
+            let refused = Refused::BehindBlocked(step.member, lock);
+            if !header.is_awaited || lock.is_none() {
+                return Err(Stop::Refused(refused));
+            }
+            // Only a guess may have led here. The coordinator has all this undone, and needs the other results.
+            step.overtaking.get_or_insert(refused);
         }
         Ok(())
     }

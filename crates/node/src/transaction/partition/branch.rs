@@ -415,6 +415,10 @@ impl State {
             return;
         };
         debug_assert!(!is_prepared, "no operation follows a prepare");
+        if !self.blocked.is_empty() {
+            let branch = self.branches.get_mut(id).into_iter();
+            branch.flat_map(|it| &it.touched).for_each(|it| self.blocked.forget_writer(it.place));
+        }
         self.abort(id, now);
         self.branches.open.push(Branch { opened_at, link, has_time, ..Branch::new(id, now, wall) });
         self.refresh_access_state();

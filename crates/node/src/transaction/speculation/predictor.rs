@@ -4,8 +4,9 @@
 //!    the attempt has one time, so this is *exact*. The others are guesses.
 //! 2. The operation's own handler on [copies](super::copies) of its keys.
 //! 3. The same operation in an [earlier attempt](super::earlier), or after other writes.
-//! 4. The latest operation of the same command and user.
-//! 5. What a read answers if its keys are missing, and what most writes answer.
+//! 4. The latest operation of the same command, user and call site.
+//! 5. If the script tests the reply, one that leads on to more of its code, and so to more of its keys.
+//! 6. What a read answers if its keys are missing, and what most writes answer.
 
 use super::copies::Copies;
 use super::{EarlierResults, Outgoing, Planned, is_error};
@@ -13,6 +14,7 @@ use crate::base::IdHasher;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, digest_in_any_order};
 use commands::{Args, Command, Flags, Properties, Run};
+use scripting::{CallSite, Usage};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -22,6 +24,8 @@ use stdx::{Wall, planted};
 
 /// The guess for a write whose command has not been answered yet.
 const FIRST_GUESS: &[u8] = b":1\r\n";
+/// The guess for a reply of which the script only asks whether there is one.
+const ANY_VALUE: &[u8] = b"$0\r\n\r\n";
 
 pub(super) type ByHash<T> = HashMap<u64, T, BuildHasherDefault<IdHasher>>;
 
@@ -94,9 +98,13 @@ impl<'a> Parsed<'a> {
 pub(super) struct Predictor {
     seed: u64,
     users: Vec<u16>,
+    /// That of the present command.
+    pub(super) site: CallSite,
     exact: ByHash<Arc<[u8]>>,
     by_operation: ByHash<Arc<[u8]>>,
     by_command: ByHash<Arc<[u8]>>,
+    /// The calls that were guessed to lead on, each with its name in history then.
+    tested: ByHash<u64>,
     earlier: EarlierResults,
     written: ByHash<Writes>,
     /// Hashes of the present run's writes: those that may change any key, and all of them.
@@ -111,14 +119,16 @@ pub(super) struct Predictor {
 
 impl Predictor {
     pub(super) fn new(seed: u64, wall: Wall, users: Vec<u16>, earlier: EarlierResults) -> Predictor {
-        let (exact, by_operation, by_command, written) = Default::default();
+        let (exact, by_operation, by_command, tested, written) = Default::default();
         let copies = Copies::new(seed, wall);
         Predictor {
             seed,
             users,
+            site: CallSite::default(),
             exact,
             by_operation,
             by_command,
+            tested,
             earlier,
             written,
             writes_to_all_keys: 0,
@@ -175,7 +185,8 @@ impl Predictor {
         });
         // A script can tell what it was handed by how long it takes, so it never gets the result of another user.
         let user = self.users.get(usize::from(member)).filter(|_| !planted("guess-from-another-user"));
-        Names { in_history, operation, command: mix64(kind ^ user.map_or(0, |user| u64::from(*user))) }
+        let caller = user.map_or(0, |user| u64::from(*user)) | u64::from(self.site.id) << u16::BITS;
+        Names { in_history, operation, command: mix64(kind ^ caller) }
     }
 
     /// Guesses by the other sources, for an operation `at` this place of the log.
@@ -192,7 +203,6 @@ impl Predictor {
         if parsed.keys.iter().any(|(_, hash)| self.written.get(hash).is_some_and(|it| it.first < at)) {
             self.copies.want(&parsed, participant);
         }
-        let by_command = || self.by_command.get(&names.command).cloned();
         match operation.action {
             // Each page needs the cursor of the one before.
             _ if matches!(parsed.command.run, Run::Scan) => None,
@@ -201,10 +211,26 @@ impl Predictor {
             _ if let Some(result) = self.earlier.get(names.operation) => Some(result),
             Action::Fetch => self.copies.run_without_keys(&parsed),
             Action::Try => Some(Arc::default()),
-            Action::Run if let Some(result) = by_command() => Some(result),
+            Action::Run if let Some(result) = self.by_command.get(&names.command) => Some(Arc::clone(result)),
             Action::Run if parsed.reads_any_key() => None,
+            Action::Run if let Some(result) = self.reply_for_test(names) => Some(result),
             Action::Run => self.copies.run_without_keys(&parsed).or_else(|| Some(FIRST_GUESS.into())),
             _ => None,
+        }
+    }
+
+    /// The reply that leads on to more of the script. Once this call has had that, and a write has followed, the
+    /// other one: a count has changed then, and the keys behind the test are known.
+    fn reply_for_test(&mut self, names: Names) -> Option<Arc<[u8]>> {
+        let call = names.operation ^ names.command;
+        let mut leads_on = || *self.tested.entry(call).or_insert(names.in_history) == names.in_history;
+        match self.site.usage {
+            _ if planted("guess-without-the-script") => None,
+            Usage::Compared { leading_on, other } => {
+                Some(format!(":{}\r\n", if leads_on() { leading_on } else { other }).as_bytes().into())
+            }
+            Usage::Tested => leads_on().then(|| ANY_VALUE.into()),
+            Usage::Unknown | Usage::Discarded => None,
         }
     }
 
@@ -219,6 +245,11 @@ impl Predictor {
     /// Draws depend on that order, and scripts pair the values of `HVALS` with the fields of `HKEYS`.
     pub(super) fn allows_any_order(&self) -> bool {
         !(self.has_drawn || self.has_read_values)
+    }
+
+    /// Whether the present run has written to the key with this hash.
+    pub(super) fn has_written(&self, key: u64) -> bool {
+        self.written.contains_key(&key)
     }
 
     pub(super) fn has_mixed_orders(&self) -> bool {
@@ -262,6 +293,7 @@ impl Predictor {
 
     pub(super) fn run_again(&mut self) {
         self.written.clear();
+        self.tested.clear();
         (self.writes_to_all_keys, self.all_writes) = (0, 0);
         self.copies.restore();
     }
@@ -275,7 +307,7 @@ impl Predictor {
     /// Drops all that grows with the log.
     pub(super) fn forget(&mut self) {
         if !self.exact.is_empty() {
-            (self.exact, self.by_operation, self.written) = Default::default();
+            (self.exact, self.by_operation, self.tested, self.written) = Default::default();
         }
         self.copies.forget();
     }

@@ -18,6 +18,7 @@ use crate::worker::env::Env;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
+use scripting::CallSite;
 use stdx::{Mono, Wall, planted};
 
 /// Once the replies of scripts that share a transaction have so many bytes, it takes no further script.
@@ -116,6 +117,13 @@ impl TransactionRunner<'_> {
                 Context { repeats, ..context_of(member, attempt.at, mode, began, until) },
             )?;
             attempt.at += 1;
+            if let Some(lock) = attempt.rounds.speculation.as_ref().and_then(|it| it.woken_key())
+                && !later.is_empty()
+            {
+                let at = attempt.at;
+                group.cut_behind_blocked(at, Some(lock));
+                break;
+            }
             if !attempt.script_time.is_zero() {
                 attempt.before_member = attempt.effort();
                 attempt.reply_bytes += member.known_reply_bytes();
@@ -170,7 +178,7 @@ impl TransactionRunner<'_> {
                 continue;
             }
             let argv = statement.arguments();
-            let mark = attempt.rounds.begin_command();
+            let mark = attempt.rounds.begin_command(CallSite::default());
             let planner =
                 &mut planner(self.env, &mut attempt.rounds, statement.command, Args::new(&argv), context);
             let next = match progress.plan.take() {

@@ -23,6 +23,7 @@ use crate::wire::Scope;
 use crate::worker::env::Env;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
+use scripting::Usage;
 use std::time::Duration;
 use stdx::hash::hash64;
 use stdx::{Mono, planted};
@@ -344,7 +345,7 @@ impl TransactionRunner<'_> {
         self.queues.calls.show(self.env.wall, *db, command, args);
 
         let rounds = &mut attempt.rounds;
-        let (first_slot, first_mark) = (rounds.next_slot(), rounds.begin_command());
+        let (first_slot, first_mark) = (rounds.next_slot(), rounds.begin_command(called.site));
         let page = scan_pages::begin_call(&mut script.pages, self.env, *db, command, args, called.version);
         let reads_ahead = matches!(page, Page::Larger(_));
         let mut bytes = Vec::new();
@@ -426,7 +427,8 @@ impl TransactionRunner<'_> {
     ) -> Result<(), Pause> {
         let (rounds, version) = (&mut attempt.rounds, call.called.version);
         let is_scan = matches!(call.command.run, Run::Scan);
-        let need = if call.called.is_for_effect && !is_scan { Need::Success } else { Need::Result };
+        let is_discarded = call.called.site.usage == Usage::Discarded && !is_scan;
+        let need = if is_discarded { Need::Success } else { Need::Result };
         let reply = match next {
             Next::Done(Answer::Known(reply)) => reply,
             Next::Done(answer) if let Some(assumed) = rounds.assume(mark, need) => match assumed {

@@ -207,9 +207,9 @@ fn fields_and_values_have_one_order_although_an_undo_changes_it() {
         let mut apart = Apart::quick();
         let keys = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
         apart.within(4, &[vec![format!("HSET {} {}", keys[0], repeated(600, &["# #"]).join(" "))]]);
-        // The guess for the second INCR is 1, as the first has answered. The true run takes a round before HVALS.
+        // The guess for the second INCR is 1. The true run takes a round before HVALS.
         let body = "local fields = redis.call('HKEYS', KEYS[1]) local n = redis.call('INCR', KEYS[2]) \
-            if redis.call('INCR', KEYS[2]) == 1 then redis.call('HDEL', KEYS[1], unpack(fields, 1, 300)) return end \
+            if redis.call('INCR', KEYS[2]) < 2 then redis.call('HDEL', KEYS[1], unpack(fields, 1, 300)) return end \
             for i = 1, 300 do n = redis.call('GET', KEYS[2] .. i) end \
             for i, value in ipairs(redis.call('HVALS', KEYS[1])) do if value ~= fields[i] then return 0 end end return 1";
         assert_eq!(apart.rounds_of(vec![eval(body, &keys)]).1, "(1)");

@@ -30,28 +30,43 @@ fn a_hundred_take_a_few_round_trips_through_any_node() {
     }
 }
 
-/// The last child of each parent wakes a worker of the parents, which has to be served before the next one does.
+/// Finishes the three children of six parents as BullMQ does, and returns the round trips. The last child of each
+/// parent wakes one of the parents' `workers`, which has to be served before the next one does.
+fn finish_flows(workers: usize) -> u32 {
+    let mut apart = Apart::far();
+    let (queue, tag) = (apart.cluster.key_on(0, "queue"), apart.cluster.key_on(2, "parents"));
+    let flow = ["SADD {@}#:children 0 1 2", "HSET {@}# delay 0", "ZADD {@}waiting 1 #"];
+    apart.within(8, &[repeated(6, &flow).iter().map(|it| it.replace('@', &tag)).collect()]);
+    let body = format!(
+        "local c, p = redis.call, '{{{tag}}}' local n = c('INCR', KEYS[1]) - 1 local id = math.floor(n / 3) \
+         if c('SREM', p .. id .. ':children', n % 3) == 1 and c('SCARD', p .. id .. ':children') == 0 \
+         and c('EXISTS', p .. id) == 1 and c('ZSCORE', p .. 'waiting', id) and c('HGET', p .. id, 'delay') then \
+         c('ZREM', p .. 'waiting', id) c('ZADD', p .. 'marker', 0, 0) return 1 end return 0"
+    );
+    let wait = [format!("BZPOPMIN {{{tag}}}marker 0")];
+    let workers = Vec::from_iter((0..workers).map(|_| send(&mut apart.cluster, 2, &wait)));
+    apart.cluster.run(Duration::from_millis(50));
+    let counted = apart.count(&[vec![eval(&body, &[queue]); 18]], 100).unwrap();
+    assert_eq!(numbers(&String::from_iter(counted.replies[0].iter().map(text))), [0, 0, 1].repeat(6));
+    assert!(workers.iter().all(|it| text(&apart.cluster.wait(*it)).contains("marker")));
+    assert_eq!(run(&mut apart.cluster, &[format!("ZCARD {{{tag}}}marker")]), ["(1)"]);
+    counted.round_trips
+}
+
 #[test]
-fn scripts_that_are_cut_off_behind_a_blocked_client_guess_what_they_have_seen() {
-    stdx::planted::guards_against(&["forget-an-attempt", "run-into-a-woken-client"], || {
-        let mut apart = Apart::far();
-        let (queue, tag) = (apart.cluster.key_on(0, "queue"), apart.cluster.key_on(2, "parents"));
-        let flow = ["SADD {@}#:children 0 1 2", "HSET {@}# delay 0", "ZADD {@}waiting 1 #"];
-        apart.within(8, &[repeated(6, &flow).iter().map(|it| it.replace('@', &tag)).collect()]);
-        let body = format!(
-            "local c, p = redis.call, '{{{tag}}}' local n = c('INCR', KEYS[1]) - 1 local id = math.floor(n / 3) \
-             if c('SREM', p .. id .. ':children', n % 3) == 1 and c('SCARD', p .. id .. ':children') == 0 \
-             and c('EXISTS', p .. id) == 1 and c('ZSCORE', p .. 'waiting', id) and c('HGET', p .. id, 'delay') then \
-             c('ZREM', p .. 'waiting', id) c('ZADD', p .. 'marker', 0, 0) return 1 end return 0"
-        );
-        let workers = [0; 4].map(|_| send(&mut apart.cluster, 2, &[format!("BZPOPMIN {{{tag}}}marker 0")]));
-        apart.cluster.run(Duration::from_millis(50));
-        let counted = apart.count(&[vec![eval(&body, &[queue]); 18]], 100).unwrap();
-        assert_eq!(numbers(&String::from_iter(counted.replies[0].iter().map(text))), [0, 0, 1].repeat(6));
-        assert!(workers.iter().all(|it| text(&apart.cluster.wait(*it)).contains("marker")));
-        apart.cluster.check(workers[0], &format!("ZCARD {{{tag}}}marker"), "(1)");
-        assert!(counted.round_trips <= 28, "{} round trips", counted.round_trips);
-    });
+fn the_first_run_finds_the_keys_behind_the_tests_of_a_script() {
+    stdx::planted::guards_against(&["guess-without-the-script"], || assert_eq!(finish_flows(0), 3));
+}
+
+#[test]
+fn blocked_clients_are_served_between_the_scripts_that_wake_them() {
+    stdx::planted::guards_against(
+        &["overtake-blocked-clients-on-a-guess", "run-into-a-woken-client"],
+        || {
+            let round_trips = [1, 4].map(finish_flows);
+            assert!(round_trips[0] <= 10 && round_trips[1] <= 22, "{round_trips:?}");
+        },
+    );
 }
 
 #[test]

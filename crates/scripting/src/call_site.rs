@@ -1,0 +1,66 @@
+//! What the bytecode around a call shows of it. A host that has to guess replies can use that.
+#![allow(unsafe_code)]
+
+use mlua::ffi::{lua_Number, lua_State};
+use std::ffi::{c_int, c_uint};
+
+// Added to Lua by `build.rs`.
+unsafe extern "C" {
+    pub(crate) fn lua_isstatement(state: *mut lua_State) -> c_int;
+    fn lua_callsite(state: *mut lua_State, site: *mut c_uint, number: *mut lua_Number) -> c_int;
+}
+
+/// A place at which a script calls a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CallSite {
+    /// The same in every run, and rarely that of another place in the script.
+    pub id: u32,
+    /// What the script does with the reply.
+    pub usage: Usage,
+}
+
+/// What a script does with a reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Usage {
+    /// It may do anything.
+    #[default]
+    Unknown,
+    /// The call is a statement. The script can tell only whether the reply is an error, so any other reply may stand
+    /// for the true one.
+    Discarded,
+    /// It first compares the reply with a number: `redis.call(...) == 1`.
+    Compared {
+        /// A reply behind which the script has more code than behind the `other`.
+        leading_on: i16,
+        /// A reply for which the comparison has the other outcome.
+        other: i16,
+    },
+    /// It only asks whether there is a value, and has more code for that case: `if redis.call(...) then`.
+    Tested,
+}
+
+impl CallSite {
+    /// That of the running C function.
+    ///
+    /// # Safety
+    /// `state` runs a C function.
+    pub(crate) unsafe fn of(state: *mut lua_State) -> CallSite {
+        let (mut id, mut number) = (0, 0.0);
+        // SAFETY: as for this function; both only read.
+        let usage = unsafe {
+            if lua_isstatement(state) != 0 {
+                return CallSite { id, usage: Usage::Discarded };
+            }
+            let outcome = lua_callsite(state, &raw mut id, &raw mut number);
+            let (equal, unequal) = (number as i16, i16::from(number == 0.0));
+            match outcome {
+                1 | 2 if f64::from(equal) != number => Usage::Unknown,
+                1 => Usage::Compared { leading_on: equal, other: unequal },
+                2 => Usage::Compared { leading_on: unequal, other: equal },
+                3 => Usage::Tested,
+                _ => Usage::Unknown,
+            }
+        };
+        CallSite { id, usage }
+    }
+}
