@@ -194,6 +194,8 @@ pub(crate) struct Speculation {
     is_round_here: bool,
     has_assumptions: bool,
     has_ever_assumed: bool,
+    /// One of the open guesses is not [likely](Predictor::is_likely).
+    has_doubts: bool,
     first_wrong: Option<usize>,
     /// A key that clients are blocked on, and that several requests of a run have used.
     awaited_key: Option<Conflict>,
@@ -226,6 +228,7 @@ impl Speculation {
             is_round_here: false,
             has_assumptions: false,
             has_ever_assumed: false,
+            has_doubts: false,
             first_wrong: None,
             awaited_key: None,
             bytes: 0,
@@ -405,6 +408,7 @@ impl Speculation {
             return None;
         }
         for (at, logged) in (mark..).zip(&mut self.log[mark..]) {
+            self.has_doubts |= !is_certain(logged) && !self.predictor.is_likely(logged.names);
             if let (Outcome::Pending(prediction @ None), Some(_)) = (&mut logged.outcome, logged.slot) {
                 let (operation, arguments) = Operation::decode(&mut ArgvIter { bytes: &logged.encoded })?;
                 let result =
@@ -469,7 +473,7 @@ impl Speculation {
     pub(super) fn finish(&mut self) -> bool {
         self.diverge_all();
         self.fits_one_round()
-            && !self.budget.has_open_guess()
+            && !self.has_doubts
             && !self.predictor.has_mixed_orders()
             && (self.can_expect || !self.has_assumptions)
     }
@@ -593,7 +597,7 @@ impl Speculation {
                 Review::Incomplete
             });
         }
-        (self.is_sending, self.has_assumptions, self.has_remote) = (false, false, false);
+        (self.is_sending, self.has_assumptions, self.has_doubts, self.has_remote) = Default::default();
         if self.predictor.has_mixed_orders() {
             return Some(Review::Failed);
         }

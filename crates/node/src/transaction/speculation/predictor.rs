@@ -47,6 +47,8 @@ pub(super) struct Names {
     in_history: u64,
     operation: u64,
     command: u64,
+    /// It only reads, and the run has not written to its keys.
+    reads_unwritten_keys: bool,
 }
 
 /// The writes of the present run to a key. A name stands for its keys in all databases, as MOVE reaches into others.
@@ -111,6 +113,7 @@ pub(super) struct Predictor {
     writes_to_all_keys: u64,
     all_writes: u64,
     copies: Copies,
+    has_run_again: bool,
     /// See [`Predictor::keeps_order_of`].
     has_drawn: bool,
     has_read_values: bool,
@@ -134,6 +137,7 @@ impl Predictor {
             writes_to_all_keys: 0,
             all_writes: 0,
             copies,
+            has_run_again: false,
             has_drawn: false,
             has_read_values: false,
             has_kept_order: false,
@@ -180,13 +184,15 @@ impl Predictor {
         let operation = planned.arguments.iter().fold(place, |hash, argument| hash64(hash, argument));
         let before = if parsed.reads_any_key() { self.all_writes } else { self.writes_to_all_keys };
         let histories = parsed.keys.iter().map(|(_, hash)| self.written.get(hash).map_or(0, |it| it.history));
+        let mut reads_unwritten_keys = !parsed.writes && before == 0;
         let in_history = histories.fold(mix64(operation ^ before), |hash, history| {
+            reads_unwritten_keys &= history == 0;
             mix64(hash ^ if planted("predict-despite-a-write") { 0 } else { history })
         });
         // A script can tell what it was handed by how long it takes, so it never gets the result of another user.
         let user = self.users.get(usize::from(member)).filter(|_| !planted("guess-from-another-user"));
         let caller = user.map_or(0, |user| u64::from(*user)) | u64::from(self.site.id) << u16::BITS;
-        Names { in_history, operation, command: mix64(kind ^ caller) }
+        Names { in_history, operation, command: mix64(kind ^ caller), reads_unwritten_keys }
     }
 
     /// Guesses by the other sources, for an operation `at` this place of the log.
@@ -217,6 +223,16 @@ impl Predictor {
             Action::Run => self.copies.run_without_keys(&parsed).or_else(|| Some(FIRST_GUESS.into())),
             _ => None,
         }
+    }
+
+    /// Whether a guess is worth the risk of leaving its check to the prepare. An earlier run has seen the operation,
+    /// and the writes in which the runs differ seldom matter: the script only tests the reply, or this run has none.
+    pub(super) fn is_likely(&self, names: Names) -> bool {
+        let is_tested = matches!(self.site.usage, Usage::Compared { .. } | Usage::Tested);
+        self.has_run_again
+            && self.by_operation.contains_key(&names.operation)
+            && (is_tested || names.reads_unwritten_keys)
+            && !planted("check-each-guess-in-a-round")
     }
 
     /// The reply that leads on to more of the script. Once this call has had that, and a write has followed, the
@@ -294,7 +310,7 @@ impl Predictor {
     pub(super) fn run_again(&mut self) {
         self.written.clear();
         self.tested.clear();
-        (self.writes_to_all_keys, self.all_writes) = (0, 0);
+        (self.writes_to_all_keys, self.all_writes, self.has_run_again) = (0, 0, true);
         self.copies.restore();
     }
 

@@ -274,3 +274,23 @@ fn a_monitor_is_shown_each_call_once_and_only_its_first_megabyte_runs_ahead() {
     });
     assert!(rounds[0] <= 4 && (30..=45).contains(&rounds[1]), "{rounds:?}");
 }
+
+/// The first run guesses that there is no member to add, and finds `x` missing. The second one adds a member, and then
+/// guesses that `x` is still missing. Returns the rounds and the reply.
+fn add_and_look_for_x(member: &str) -> (u64, String) {
+    let mut apart = Apart::quick();
+    let keys = [(1, "other"), (1, "member"), (2, "set")].map(|(node, name)| apart.cluster.key_on(node, name));
+    apart.within(4, &[vec![format!("SET {} {member}", keys[1])]]);
+    let body = "local other, member = redis.call('EXISTS', KEYS[1]), redis.call('GET', KEYS[2]) \
+        if member then redis.call('SADD', KEYS[3], member) end \
+        if redis.call('SISMEMBER', KEYS[3], 'x') == 1 then return 'found' end return 'missing'";
+    apart.rounds_of(vec![eval(body, &keys)])
+}
+
+#[test]
+fn a_likely_guess_is_checked_with_the_prepare() {
+    guards_against(&["check-each-guess-in-a-round", "commit-on-an-unchecked-assumption"], || {
+        assert_eq!(add_and_look_for_x("y"), (3, "\"missing\"".to_owned()));
+        assert_eq!(add_and_look_for_x("x").1, "\"found\"");
+    });
+}
