@@ -65,8 +65,6 @@ pub(crate) struct Step {
     pub(crate) routes: SmallVec<[Route; 1]>,
     /// The worker and the link that it came over.
     pub(crate) link: Option<(u16, SlabId)>,
-    /// Each member's client, as the blocked-client queues know it; the last also covers further members.
-    pub(crate) clients: SmallVec<[ReplyTo; 1]>,
     /// The number of its client on a link. Only a woken client's matters, whose attempt has its own step.
     pub(crate) client_tag: u32,
     /// Bytes of its operations that have been run.
@@ -112,17 +110,11 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    pub(crate) fn new(
-        header: Header,
-        routes: SmallVec<[Route; 1]>,
-        link: Option<(u16, SlabId)>,
-        clients: SmallVec<[ReplyTo; 1]>,
-    ) -> Step {
+    pub(crate) fn new(header: Header, routes: SmallVec<[Route; 1]>, link: Option<(u16, SlabId)>) -> Step {
         Step {
             header,
             routes,
             link,
-            clients,
             client_tag: 0,
             done_bytes: 0,
             unlocked: SmallVec::new(),
@@ -205,7 +197,8 @@ impl Step {
 
 impl Executor<'_> {
     /// Runs the rest of a step; `body` follows its header. Returns how many commits its reply waits for.
-    pub(crate) fn step(&mut self, step: &mut Step, body: &[u8]) -> Result<u32, Stop> {
+    /// `clients` has that of each request, as the queues of blocked clients know it; the last covers further requests.
+    pub(crate) fn step(&mut self, step: &mut Step, body: &[u8], clients: &[ReplyTo]) -> Result<u32, Stop> {
         if self.partition_locks.len() == 0 {
             // This node has no map yet.
             return Err(Stop::Wait(None));
@@ -227,7 +220,7 @@ impl Executor<'_> {
             let (operation, arguments) = Operation::decode(&mut argv).ok_or(UNAVAILABLE)?;
             let start = step.out.len();
             step.out.extend_from_slice(&[0; 4]);
-            let client = step.clients.get(usize::from(operation.member)).or(step.clients.last());
+            let client = clients.get(usize::from(operation.member)).or(clients.last());
             self.reply_to = client.copied().unwrap_or(reply_to);
             self.counts_lookups = !operation.is_uncounted;
             let started = self.now;

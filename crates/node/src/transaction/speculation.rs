@@ -271,12 +271,16 @@ impl Speculation {
         self.budget.work(1);
         let (names, prediction) = self.predictor.step(planned, self.log.len());
         if let Some(logged) = replayed {
+            let was_used = logged.assumed != Some(Need::Success);
             self.log.push(Logged { names, slot, timer, assumed: None, ..logged });
             let logged = self.log.last()?;
             let result = logged.result().expect("a new run begins only when all have run");
-            self.predictor.see(names, result);
+            if was_used {
+                self.predictor.see(names, result);
+            }
             return Some((result, logged.spent));
         }
+        prediction.iter().for_each(|it| self.predictor.see(names, &it.result));
         self.diverge(participant);
         let logged = Logged {
             encoded: Box::from(&*encoded.bytes),
@@ -555,7 +559,10 @@ impl Speculation {
             self.bytes += result.len();
             result.into()
         });
-        self.bytes += usize::from(self.predictor.learn(logged.names, &result)) * TABLE_BYTES;
+        // No run will ask for a result that was only needed to succeed.
+        if !is_right || logged.assumed != Some(Need::Success) {
+            self.bytes += usize::from(self.predictor.learn(logged.names, &result)) * TABLE_BYTES;
+        }
         (logged.outcome, logged.spent) = (Outcome::Known(result), spent);
         logged.slot.take()
     }

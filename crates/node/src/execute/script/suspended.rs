@@ -33,7 +33,8 @@ pub(crate) struct Called {
 
 /// What a script is suspended for.
 pub(crate) enum Question {
-    Call(Called),
+    /// Boxed, since it is handed on many times.
+    Call(Box<Called>),
     /// Whether it may go on.
     Tick,
     /// A line for the log, which is answered like a tick.
@@ -273,7 +274,7 @@ impl Asking<'_> {
             return reply.error(scripting::Refusal::UnknownCommand.text());
         };
         let called = Called { argv: Argv::copy_of(&argv), version: reply.version(), site };
-        match self.ask(Question::Call(called)) {
+        match self.ask(Question::Call(Box::new(called))) {
             Some(Answer::Reply(answer, db)) => {
                 self.db = db;
                 reply.raw(&answer);

@@ -169,11 +169,7 @@ impl Predictor {
         } else {
             None
         };
-        let prediction = known.or(on_copies.map(|result| Prediction { result, is_exact: false }));
-        if let Some(prediction) = &prediction {
-            self.see(names, &prediction.result);
-        }
-        (names, prediction)
+        (names, known.or(on_copies.map(|result| Prediction { result, is_exact: false })))
     }
 
     fn names_of(&self, parsed: &Parsed<'_>, planned: &Planned<'_>) -> Names {

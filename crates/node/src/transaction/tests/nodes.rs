@@ -187,7 +187,7 @@ impl Transaction<'_> {
             let header = body.next().and_then(Header::decode).unwrap();
             self.steps.push((
                 participant.node,
-                Step::new(header, participant.routes.clone(), None, Default::default()),
+                Step::new(header, participant.routes.clone(), None),
                 body.bytes.to_vec(),
             ));
         }
@@ -197,7 +197,7 @@ impl Transaction<'_> {
     /// The response to one step; `None` while it waits.
     pub(super) fn deliver(&mut self, step: usize) -> Option<Vec<u8>> {
         let (node, step, body) = &mut self.steps[step];
-        match self.nodes.at(*node, |executor| executor.step(step, body)) {
+        match self.nodes.at(*node, |executor| executor.step(step, body, &[])) {
             Ok(gates) => self.gates += gates,
             Err(Stop::Refused(refused)) => return Some(Response::refusal(refused)),
             Err(Stop::Wait(_)) => return None,

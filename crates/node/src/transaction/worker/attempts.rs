@@ -303,8 +303,7 @@ impl TransactionRunner<'_> {
                 continue;
             }
             self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
-            let clients = group.members.iter().map(|member| member.reply_to).collect();
-            match self.take_local_message(&argv, routes, clients, reply_to) {
+            match self.take_local_message(&argv, routes, &group.attempt.clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
                     self.fan_outs.cancel(op);
                     group.attempt.rounds.round_sent();
@@ -518,6 +517,7 @@ impl Transactions {
         group.attempt = Attempt {
             id: self.last_id,
             rounds: Rounds::new(self.last_id, group.needs_parts, speculation_for(env, group)),
+            clients: group.members.iter().map(|member| member.reply_to).collect(),
             began_at: env.now,
             coordinator: Coordinator::new(is_unlocked, group.members[0].orders_events && group.writes),
             stores_version: env.routing.map.stores().version(),

@@ -63,6 +63,8 @@ pub(crate) enum Speculating {
 #[derive(Default)]
 pub(crate) struct Attempt {
     pub(crate) id: TransactionId,
+    /// That of each request, for the rounds within this node.
+    pub(crate) clients: SmallVec<[ReplyTo; 1]>,
     /// When it began or, if it began with rounds that only took locks, when those ended.
     pub(crate) began_at: Mono,
     /// `began_at` in microseconds of the wall clock.

@@ -16,7 +16,6 @@ use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::queues::Queues;
 use crate::worker::request::{Routes, new_meta};
 use protocol::Version;
-use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
 use stdx::planted;
@@ -26,6 +25,7 @@ pub(super) struct WaitingStep {
     step: Step,
     /// Its arguments after the header.
     body: Vec<u8>,
+    clients: Vec<ReplyTo>,
     reply_to: ReplyTo,
     until: Mono,
 }
@@ -44,9 +44,7 @@ impl TransactionRunner<'_> {
         let started = self.env.now;
         let taken = match serve_split_read(self.env, argv, &routes) {
             Some(response) => Some((response, 0)),
-            None => {
-                self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, request_id, reply_to)
-            }
+            None => self.take_transaction_message(argv, routes, &[], client_tag, request_id, reply_to),
         };
         if let Owner::Link(link) = reply_to.owner {
             self.peers.report_time(
@@ -75,7 +73,7 @@ impl TransactionRunner<'_> {
         &mut self,
         argv: &Argv,
         routes: Routes,
-        clients: SmallVec<[ReplyTo; 1]>,
+        clients: &[ReplyTo],
         reply_to: ReplyTo,
     ) -> Option<Vec<u8>> {
         let client_tag = clients.first().map_or(0, |client| self.peers.client_in_transaction(*client));
@@ -119,7 +117,7 @@ impl TransactionRunner<'_> {
         &mut self,
         argv: &[u8],
         routes: Routes,
-        clients: SmallVec<[ReplyTo; 1]>,
+        clients: &[ReplyTo],
         client_tag: u32,
         request_id: Option<crate::base::RequestId>,
         reply_to: ReplyTo,
@@ -140,16 +138,17 @@ impl TransactionRunner<'_> {
                 let link =
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
                 self.env.shared.transactions.note_age(header.age_us, self.env.wall);
-                let mut step = Step::new(header, routes, link, clients);
+                let mut step = Step::new(header, routes, link);
                 let until = self.env.now + header.patience;
                 step.client_tag = client_tag;
                 step.request_id = request_id;
-                let taken = self.run_step(&mut step, body.bytes, reply_to, until);
+                let taken = self.run_step(&mut step, body.bytes, clients, reply_to, until);
                 if taken.is_none() {
                     self.env.stat(Counter::TransactionWaits, 1);
                     self.transactions.waiting.push(WaitingStep {
                         step,
                         body: body.bytes.to_vec(),
+                        clients: clients.to_vec(),
                         reply_to,
                         until,
                     });
@@ -194,10 +193,17 @@ impl TransactionRunner<'_> {
     }
 
     /// `None` if the step must wait and has not timed out.
-    fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
+    fn run_step(
+        &mut self,
+        step: &mut Step,
+        body: &[u8],
+        clients: &[ReplyTo],
+        reply_to: ReplyTo,
+        until: Mono,
+    ) -> Option<Taken> {
         let meta = new_meta(self.env, 0, Version::Resp2);
         step.awaited = None;
-        let ran = self.local().executor(&meta, reply_to, |executor| executor.step(step, body));
+        let ran = self.local().executor(&meta, reply_to, |executor| executor.step(step, body, clients));
         if let Some(bytes) = step.shortage.wanted_bytes.take() {
             step.shortage.is_exhausted = !self.enforcer.evict_for(self.env, self.queues, bytes);
         }
@@ -229,9 +235,9 @@ impl TransactionRunner<'_> {
         let mut all = std::mem::take(&mut self.transactions.waiting);
         all.sort_by_key(|waiting| (waiting.step.header.age_us, waiting.step.header.id));
         for mut waiting in all {
-            let WaitingStep { step, body, reply_to, until } = &mut waiting;
+            let WaitingStep { step, body, clients, reply_to, until } = &mut waiting;
             let waited = self.env.now.since(*until - step.header.patience);
-            match self.run_step(step, body, *reply_to, *until) {
+            match self.run_step(step, body, clients, *reply_to, *until) {
                 None => self.transactions.waiting.push(waiting),
                 taken => {
                     self.queues.observer.note(*reply_to, Note::Spent(waited.as_nanos() as u64, Cause::LOCK));

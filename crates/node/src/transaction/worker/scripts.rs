@@ -52,7 +52,7 @@ pub(crate) struct Script {
 /// A call that has begun.
 struct Call {
     command: &'static Command,
-    called: Called,
+    called: Box<Called>,
     first_slot: Slot,
     first_mark: usize,
     /// It is a SCAN that has run with a larger COUNT.
@@ -253,7 +253,7 @@ impl TransactionRunner<'_> {
     fn begin_call(
         &mut self,
         script: &mut Script,
-        called: Called,
+        called: Box<Called>,
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
@@ -280,7 +280,7 @@ impl TransactionRunner<'_> {
         if let Some(caller) = &rules.caller
             && let Some(reduced) = commands::acl::without_token(&caller.user, *db, command, args)
         {
-            let called = Called { argv: crate::base::Argv::copy_of(&reduced), ..called };
+            let called = Box::new(Called { argv: crate::base::Argv::copy_of(&reduced), ..*called });
             return self.begin_call(script, called, attempt, context);
         }
         drop(argv);
@@ -330,7 +330,7 @@ impl TransactionRunner<'_> {
         &mut self,
         script: &mut Script,
         command: &'static Command,
-        called: Called,
+        called: Box<Called>,
         script_time_us: Option<u64>,
         attempt: &mut Attempt,
         context: Context,
@@ -452,8 +452,7 @@ impl TransactionRunner<'_> {
 
     /// Counts a call, or holds it until its operations have run.
     fn count(&mut self, script: &mut Script, call: Call, reply: &[u8], attempt: &mut Attempt) {
-        let (Call { command, called: Called { argv, .. }, first_mark, .. }, rounds) =
-            (call, &mut attempt.rounds);
+        let (Call { command, called, first_mark, .. }, rounds) = (call, &mut attempt.rounds);
         script.suspended.last_error.note(&mut self.queues.calls, reply);
         let marks = first_mark..rounds.mark();
         let spent = match &rounds.speculation {
@@ -466,13 +465,13 @@ impl TransactionRunner<'_> {
             }
         };
         match spent {
-            Some(spent) => count_call(self.env, &mut self.queues.calls, command, &argv, spent, reply),
+            Some(spent) => count_call(self.env, &mut self.queues.calls, command, &called.argv, spent, reply),
             None => {
                 let member = u16::try_from(attempt.at).expect("a group is small");
                 attempt.held.calls.push(HeldCall {
                     member,
                     command,
-                    argv,
+                    argv: called.argv,
                     marks,
                     has_failed: reply.starts_with(b"-"),
                 });

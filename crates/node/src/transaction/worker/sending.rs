@@ -91,7 +91,7 @@ impl TransactionRunner<'_> {
         reply_to: ReplyTo,
     ) {
         let response = if node == self.env.routing.me {
-            self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
+            self.take_local_message(&argv, routes, &[], reply_to)
         } else if let Some(link) = self.peers.link_to(node) {
             let deadline = self.env.deadline();
             self.sender().forward(link, routes, Message::Transaction(argv), reply_to, deadline);
