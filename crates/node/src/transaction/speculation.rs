@@ -15,11 +15,9 @@
 
 mod budget;
 mod copies;
-mod earlier;
 mod predictor;
 
 pub(crate) use self::budget::Budget;
-pub(crate) use self::earlier::EarlierResults;
 
 use self::predictor::{Names, Prediction, Predictor};
 use super::Operation;
@@ -56,7 +54,6 @@ pub(crate) struct Setup {
     pub(crate) takes_risks: bool,
     /// For each request, the first one of the same user. Empty if no user is restricted.
     pub(crate) users: Vec<u16>,
-    pub(crate) earlier: EarlierResults,
 }
 
 /// How much of a result its consumer looks at.
@@ -213,7 +210,7 @@ pub(crate) struct Speculation {
 
 impl Speculation {
     pub(crate) fn new(setup: Setup) -> Speculation {
-        let Setup { me, hash_seed, wall, budget, bytes_max, can_expect, takes_risks, users, earlier } = setup;
+        let Setup { me, hash_seed, wall, budget, bytes_max, can_expect, takes_risks, users } = setup;
         Speculation {
             me,
             log: Vec::new(),
@@ -238,13 +235,8 @@ impl Speculation {
             can_expect: can_expect && takes_risks,
             takes_risks,
             budget,
-            predictor: Predictor::new(hash_seed, wall, users, earlier),
+            predictor: Predictor::new(hash_seed, wall, users),
         }
-    }
-
-    /// What the next attempt of its requests may guess.
-    pub(crate) fn into_results(self) -> EarlierResults {
-        self.predictor.into_results()
     }
 
     /// Whether operations with this action go through the log. The others only concern locks, or the commit.

@@ -3,13 +3,13 @@
 //! 1. The same operation after the same writes to its keys, in an earlier run. Its keys have been locked since, and
 //!    the attempt has one time, so this is *exact*. The others are guesses.
 //! 2. The operation's own handler on [copies](super::copies) of its keys.
-//! 3. The same operation in an [earlier attempt](super::earlier), or after other writes.
+//! 3. The same operation after other writes.
 //! 4. The latest operation of the same command, user and call site.
 //! 5. If the script tests the reply, one that leads on to more of its code, and so to more of its keys.
 //! 6. What a read answers if its keys are missing, and what most writes answer.
 
 use super::copies::Copies;
-use super::{EarlierResults, Outgoing, Planned, is_error};
+use super::{Outgoing, Planned, is_error};
 use crate::base::IdHasher;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, digest_in_any_order};
@@ -107,7 +107,6 @@ pub(super) struct Predictor {
     by_command: ByHash<Arc<[u8]>>,
     /// The calls that were guessed to lead on, each with its name in history then.
     tested: ByHash<u64>,
-    earlier: EarlierResults,
     written: ByHash<Writes>,
     /// Hashes of the present run's writes: those that may change any key, and all of them.
     writes_to_all_keys: u64,
@@ -121,7 +120,7 @@ pub(super) struct Predictor {
 }
 
 impl Predictor {
-    pub(super) fn new(seed: u64, wall: Wall, users: Vec<u16>, earlier: EarlierResults) -> Predictor {
+    pub(super) fn new(seed: u64, wall: Wall, users: Vec<u16>) -> Predictor {
         let (exact, by_operation, by_command, tested, written) = Default::default();
         let copies = Copies::new(seed, wall);
         Predictor {
@@ -132,7 +131,6 @@ impl Predictor {
             by_operation,
             by_command,
             tested,
-            earlier,
             written,
             writes_to_all_keys: 0,
             all_writes: 0,
@@ -208,9 +206,7 @@ impl Predictor {
         match operation.action {
             // Each page needs the cursor of the one before.
             _ if matches!(parsed.command.run, Run::Scan) => None,
-            _ if let Some(result) = self.earlier.get(names.in_history) => Some(result),
             _ if let Some(result) = self.by_operation.get(&names.operation) => Some(Arc::clone(result)),
-            _ if let Some(result) = self.earlier.get(names.operation) => Some(result),
             Action::Fetch => self.copies.run_without_keys(&parsed),
             Action::Try => Some(Arc::default()),
             Action::Run if let Some(result) = self.by_command.get(&names.command) => Some(Arc::clone(result)),
@@ -310,12 +306,6 @@ impl Predictor {
         self.copies.restore();
     }
 
-    pub(super) fn into_results(mut self) -> EarlierResults {
-        let results = self.exact.into_iter().chain(self.by_operation);
-        self.earlier.extend(results.filter(|(_, result)| !is_error(result) && !planted("forget-an-attempt")));
-        self.earlier
-    }
-
     /// Drops all that grows with the log.
     pub(super) fn forget(&mut self) {
         if !self.exact.is_empty() {
@@ -333,7 +323,7 @@ mod tests {
     #[test]
     fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
         stdx::planted::guards_against(&["guess-from-another-user"], || {
-            let mut predictor = Predictor::new(1, Wall(1), vec![0, 1, 0], EarlierResults::default());
+            let mut predictor = Predictor::new(1, Wall(1), vec![0, 1, 0]);
             let mut guess_for = |member, key: &[u8]| {
                 let operation = Operation {
                     action: Action::Run,

@@ -412,9 +412,6 @@ impl TransactionRunner<'_> {
             let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
             group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
         }
-        if matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(..)) {
-            group.keep_results_of(rounds);
-        }
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {
                 for member in group.members.drain(..) {

@@ -11,7 +11,6 @@ use crate::execute::Suspended;
 use crate::transaction::coordinator::Coordinator;
 use crate::transaction::locks::Mode;
 use crate::transaction::round::Slot;
-use crate::transaction::speculation::EarlierResults;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
 use crate::transaction::worker::member::{Member, Progress};
@@ -145,7 +144,6 @@ pub(crate) struct Group {
     /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
     pub(crate) speculating: Speculating,
-    pub(crate) earlier_results: EarlierResults,
     /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
@@ -188,7 +186,6 @@ impl Group {
             late: LateLocks::default(),
             locks_exclusively: false,
             speculating: Speculating::Freely,
-            earlier_results: EarlierResults::default(),
             extensions: 0,
             keys: SmallVec::new(),
             successors: SmallVec::new(),
@@ -288,15 +285,6 @@ impl Group {
         self.locks_exclusively = true;
     }
 
-    /// Lets the next attempt guess what this one has seen.
-    pub(crate) fn keep_results_of(&mut self, rounds: Rounds) {
-        if let Some(speculation) = rounds.speculation {
-            // While the two share the earlier results, adding to those would copy them all.
-            drop(std::mem::take(&mut self.earlier_results));
-            self.earlier_results = speculation.into_results();
-        }
-    }
-
     /// Waiting for a contended lock first costs a short round; aborting on it undoes all work done elsewhere.
     pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
         let Some((conflict, left @ 1..)) = predecessor.contended else { return };
@@ -364,7 +352,6 @@ impl Group {
             number: self.number,
             is_rest: true,
             conflict: self.reserved_before_rest,
-            earlier_results: std::mem::take(&mut self.earlier_results),
             ..first
         };
         members.for_each(|member| group.add(member));

@@ -123,7 +123,6 @@ pub(super) fn speculation_for(env: &Env, group: &Group) -> Option<Box<Speculatio
         can_expect: level >= FeatureLevel::V0_3,
         takes_risks: group.speculating == Speculating::Freely,
         users: users_of(members),
-        earlier: group.earlier_results.clone(),
     })))
 }
 
