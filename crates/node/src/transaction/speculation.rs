@@ -15,20 +15,20 @@
 
 mod budget;
 mod copies;
+mod log;
 mod predictor;
 
 pub(crate) use self::budget::Budget;
 
-use self::predictor::{Names, Prediction, Predictor};
+use self::log::{Logged, Outcome, Share};
+use self::predictor::{Prediction, Predictor};
 use super::Operation;
 use super::message::{Action, Conflict, SKIPPED, digest_in_any_order, digest_of};
 use super::round::Slot;
 use super::timers::{Spent, Timer};
 use crate::base::{Argv, ArgvIter};
 use scripting::CallSite;
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 use stdx::{NodeId, Wall, planted};
 
 /// Most operations of a round, and most bytes of their arguments and predicted results. A participant runs its
@@ -103,67 +103,6 @@ pub(super) struct Outgoing<'a> {
     pub(super) purpose: Purpose,
     pub(super) timer: Timer,
     pub(super) member: u16,
-}
-
-struct Logged {
-    encoded: Box<[u8]>,
-    participant: usize,
-    member: u16,
-    names: Names,
-    /// Where its result goes, unless the run has assumed that.
-    slot: Option<Slot>,
-    timer: Timer,
-    spent: Spent,
-    assumed: Option<Need>,
-    outcome: Outcome,
-}
-
-enum Outcome {
-    /// It has not run since the last undo.
-    Pending(Option<Prediction>),
-    Known(Arc<[u8]>),
-}
-
-impl Logged {
-    fn is_pending(&self) -> bool {
-        matches!(self.outcome, Outcome::Pending(_))
-    }
-
-    /// Its true or predicted result.
-    fn result(&self) -> Option<&Arc<[u8]>> {
-        match &self.outcome {
-            Outcome::Pending(prediction) => prediction.as_ref().map(|it| &it.result),
-            Outcome::Known(result) => Some(result),
-        }
-    }
-
-    fn log_bytes(&self) -> usize {
-        size_of::<Logged>() + self.encoded.len()
-    }
-
-    fn round_bytes(&self) -> usize {
-        self.encoded.len() + self.result().map_or(0, |result| result.len())
-    }
-
-    /// Its result, if that was seen before an undo.
-    fn exact_prediction(&self) -> Option<&Arc<[u8]>> {
-        match &self.outcome {
-            Outcome::Pending(Some(Prediction { result, is_exact: true })) => Some(result),
-            _ => None,
-        }
-    }
-}
-
-/// What is known of one participant.
-#[derive(Default)]
-struct Share {
-    is_here: bool,
-    /// What it has run for the former run, and the present one has yet to make.
-    ahead: VecDeque<Logged>,
-    /// It has run operations that are no longer in the log.
-    needs_undo: bool,
-    /// It has run one before blocked clients that had to be served first.
-    has_overtaken: bool,
 }
 
 fn is_error(result: &[u8]) -> bool {
