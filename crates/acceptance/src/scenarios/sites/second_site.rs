@@ -3,9 +3,10 @@
 use super::bank::{Bank, totals};
 use super::contents::await_equal;
 use super::followers::{COMMON, OWN};
-use super::{FAULTS, connect, entrance, expect, follow, full_syncs, inflict, run, start_peer};
+use super::{FAULTS, TIMEOUT, connect, entrance, expect, follow, full_syncs, inflict, run, start_peer};
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
+use harness::container::eventually;
 use harness::context::Context;
 use harness::delay::DelayProxy;
 use harness::report::Report;
@@ -108,10 +109,16 @@ fn switch(from: &Site, to: &Site, report: &mut Report) -> Result<()> {
 
 /// The standby hangs while ten times the backlog is written.
 fn outrun(source: &Site, standby: &Site, report: &mut Report) -> Result<()> {
+    const BACKLOG_BYTES: u64 = 2 << 20;
     let (address, nodes) = (entrance(&source.cluster), &standby.cluster.nodes[..3]);
-    run(address, "CONFIG SET repl-backlog-size 2mb")?;
-    nodes.iter().try_for_each(|node| node.pause())?;
+    run(address, &format!("CONFIG SET repl-backlog-size {BACKLOG_BYTES}"))?;
     let (mut client, mut most) = (connect(address)?, 0);
+    // What was kept for the Redis that has gone is trimmed at the node's next look.
+    eventually(TIMEOUT, || match client.figure("replication", "follower_backlog_bytes")? {
+        ..=BACKLOG_BYTES => Ok(()),
+        bytes => Err(format!("the backlog stays at {bytes} bytes").into()),
+    })?;
+    nodes.iter().try_for_each(|node| node.pause())?;
     for number in 0..1_000 {
         client.command(&["SET", &format!("filler{}", number % 50), &format!("{number:020000}")])?;
         most = client.figure("replication", "follower_backlog_bytes")?.max(most);
