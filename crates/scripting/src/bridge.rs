@@ -12,7 +12,7 @@
 pub(crate) mod entry;
 pub(crate) mod native;
 
-use crate::call_site::{CallSite, lua_isstatement};
+use crate::call_site::{CallSite, Usage};
 use crate::limits::STACK_SLOTS_MAX;
 use crate::raise::Reply as Raised;
 use crate::session::Words;
@@ -23,10 +23,16 @@ use native::Results;
 use protocol::{Item, Reply, Value, Version};
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::ffi::c_int;
+use std::ffi::{c_int, c_uint};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::ptr::NonNull;
 use std::rc::Rc;
+
+// Added to Lua by `build.rs`.
+unsafe extern "C" {
+    fn lua_isstatement(state: *mut lua_State) -> c_int;
+    fn lua_callsite(state: *mut lua_State, site: *mut c_uint, number: *mut ffi::lua_Number) -> c_int;
+}
 
 /// Largest reply, in encoded bytes, that [`command`] converts itself. Its values count against the script's
 /// memory at once, whereas a callback collects garbage first.
@@ -373,7 +379,7 @@ unsafe fn call_host(line: &Line, state: *mut lua_State) -> bool {
         let version = if line.is_resp3.get() { Version::Resp3 } else { Version::Resp2 };
         let (words, out) = (line.words.borrow(), &mut Reply::new(&mut reply, version));
         // SAFETY: as for this function, within which the host returns.
-        host.get().call_from(&|| unsafe { CallSite::of(state) }, &words.slices(), out);
+        host.get().call_from(&|| unsafe { call_site(state) }, &words.slices(), out);
         Ok(version == Version::Resp2 && reply.len() <= PLAIN_BYTES_MAX)
     };
     let (outcome, is_plain) = match catch_unwind(AssertUnwindSafe(run)) {
@@ -388,6 +394,22 @@ unsafe fn call_host(line: &Line, state: *mut lua_State) -> bool {
     // SAFETY: as for this function; asks for a number.
     let kilobytes = unsafe { ffi::lua_gc(state, ffi::LUA_GCCOUNT, 0) };
     is_plain && usize::try_from(kilobytes).is_ok_and(|used| used < line.memory_bytes_max / 2 / 1024)
+}
+
+/// Where the running function was called.
+///
+/// # Safety
+/// `state` runs a C function.
+unsafe fn call_site(state: *mut lua_State) -> CallSite {
+    let (mut id, mut number) = (0, 0.0);
+    // SAFETY: as for this function; both only read.
+    let outcome = unsafe {
+        if lua_isstatement(state) != 0 {
+            return CallSite { id, usage: Usage::Discarded };
+        }
+        lua_callsite(state, &raw mut id, &raw mut number)
+    };
+    CallSite { id, usage: Usage::of_test(outcome, number) }
 }
 
 /// Copies the arguments of the running function.

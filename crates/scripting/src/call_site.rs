@@ -1,14 +1,4 @@
 //! What the bytecode around a call shows of it. A host that has to guess replies can use that.
-#![allow(unsafe_code)]
-
-use mlua::ffi::{lua_Number, lua_State};
-use std::ffi::{c_int, c_uint};
-
-// Added to Lua by `build.rs`.
-unsafe extern "C" {
-    pub(crate) fn lua_isstatement(state: *mut lua_State) -> c_int;
-    fn lua_callsite(state: *mut lua_State, site: *mut c_uint, number: *mut lua_Number) -> c_int;
-}
 
 /// A place at which a script calls a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -39,28 +29,16 @@ pub enum Usage {
     Tested,
 }
 
-impl CallSite {
-    /// That of the running C function.
-    ///
-    /// # Safety
-    /// `state` runs a C function.
-    pub(crate) unsafe fn of(state: *mut lua_State) -> CallSite {
-        let (mut id, mut number) = (0, 0.0);
-        // SAFETY: as for this function; both only read.
-        let usage = unsafe {
-            if lua_isstatement(state) != 0 {
-                return CallSite { id, usage: Usage::Discarded };
-            }
-            let outcome = lua_callsite(state, &raw mut id, &raw mut number);
-            let (equal, unequal) = (number as i16, i16::from(number == 0.0));
-            match outcome {
-                1 | 2 if f64::from(equal) != number => Usage::Unknown,
-                1 => Usage::Compared { leading_on: equal, other: unequal },
-                2 => Usage::Compared { leading_on: unequal, other: equal },
-                3 => Usage::Tested,
-                _ => Usage::Unknown,
-            }
-        };
-        CallSite { id, usage }
+impl Usage {
+    /// From what `lua_callsite` reports: see `build.rs`.
+    pub(crate) fn of_test(outcome: i32, number: f64) -> Usage {
+        let (equal, unequal) = (number as i16, i16::from(number == 0.0));
+        match outcome {
+            1 | 2 if f64::from(equal) != number => Usage::Unknown,
+            1 => Usage::Compared { leading_on: equal, other: unequal },
+            2 => Usage::Compared { leading_on: unequal, other: equal },
+            3 => Usage::Tested,
+            _ => Usage::Unknown,
+        }
     }
 }
