@@ -61,6 +61,8 @@ pub(crate) struct Usage {
     pub(crate) idle_backlog_bytes: AtomicU64,
     /// The stages of the log, which have a fixed bound. Like the log's buffer in Redis, they take nothing from the keys.
     pub(crate) stage_bytes: AtomicU64,
+    /// The changes that the link of a standby has yet to apply. If they counted, they could keep themselves out for ever.
+    pub(crate) unapplied_bytes: AtomicU64,
     pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
@@ -87,6 +89,7 @@ impl Usage {
             backlog_bytes: AtomicU64::new(0),
             idle_backlog_bytes: AtomicU64::new(0),
             stage_bytes: AtomicU64::new(0),
+            unapplied_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
             workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
@@ -163,7 +166,12 @@ impl Usage {
         self.evictor_bytes.load(Relaxed) + self.compressor.dictionary_bytes()
     }
 
-    /// What is allocated and not about to be freed, staged beside the data, or kept for followers, the trainer or the log's stages.
+    /// The buffers of the log and of a standby's link, which count neither as overhead nor against the budget.
+    pub(crate) fn exempt_bytes(&self) -> u64 {
+        self.stage_bytes.load(Relaxed) + self.unapplied_bytes.load(Relaxed)
+    }
+
+    /// What is allocated and not about to be freed, staged beside the data, exempt, or kept for followers or the trainer.
     fn allocated_bytes(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.node.platform.discarded_bytes();
@@ -172,7 +180,7 @@ impl Usage {
             .memory_used()
             .unwrap_or(0)
             .saturating_sub(discarded + self.uncounted_bytes() + self.backlog_bytes.load(Relaxed))
-            .saturating_sub(self.compressor.sample_bytes() + self.stage_bytes.load(Relaxed))
+            .saturating_sub(self.compressor.sample_bytes() + self.exempt_bytes())
     }
 
     /// Memory in transit now, if there is a budget for it.

@@ -48,7 +48,7 @@ impl Shared {
         info.memory.compression =
             self.memory.compression.info(figures.compressed, self.node.limits().compression);
         info.memory.in_transit =
-            self.memory.usage.transit_bytes_beside(figures.data_bytes) + self.durability.stage_bytes();
+            self.memory.usage.transit_bytes_beside(figures.data_bytes) + self.memory.usage.exempt_bytes();
         info.memory.is_defragmenting = self.memory.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
         info.memory.script_bytes = self.scripts.lock().bytes;

@@ -297,4 +297,9 @@ impl Shared {
     pub fn memory_limit_and_use(&self) -> (u64, u64) {
         (self.memory.usage.limit(), self.memory.usage.needed_bytes())
     }
+
+    /// The link holds so much memory with changes that it has yet to apply.
+    pub fn note_unapplied(&self, bytes: u64) {
+        self.memory.usage.unapplied_bytes.store(bytes, std::sync::atomic::Ordering::Relaxed);
+    }
 }

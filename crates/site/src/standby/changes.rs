@@ -161,9 +161,11 @@ impl<'c> Changes<'c> {
             let batches = if self.refused_since.is_some() { LOOK_AHEAD_BATCHES } else { 1 };
             let has_more = self.take_units(batches * cx.batch_bytes())?;
             cx.progress.is_behind.set(true);
+            self.note_unapplied();
             if !self.commit().await? {
                 continue;
             }
+            self.note_unapplied();
             self.act_on_news().await?;
             if has_more {
                 cx.pass().await;
@@ -179,6 +181,10 @@ impl<'c> Changes<'c> {
             }
             cx.within(ACK_PERIOD, until(|| (!is_idle() || inbox.end.borrow().is_some()).then_some(()))).await;
         }
+    }
+
+    fn note_unapplied(&self) {
+        self.cx.shared.note_unapplied((self.whole.bytes.capacity() + self.unit.bytes.capacity()) as u64);
     }
 
     /// Reads units up to so many bytes. Returns whether more may be at hand.
@@ -322,5 +328,11 @@ impl<'c> Changes<'c> {
         cx.progress.has_source_stopped.set(news.has_source_stopped);
         cx.progress.is_drained.set(cx.progress.is_drained.get() || std::mem::take(&mut news.is_drained));
         Ok(())
+    }
+}
+
+impl Drop for Changes<'_> {
+    fn drop(&mut self) {
+        self.cx.shared.note_unapplied(0);
     }
 }

@@ -189,13 +189,20 @@ fn fill_both(context: &Context) -> Result<()> {
     fill(ours, 0..8_000, 4_096)?;
     beside_writes([ours, theirs], 1_000_000, || {
         follow(theirs, ours)?;
-        // The first node is the oldest, and so runs the link.
+        // In some runs this is the node that runs the link.
         standby.nodes[2].kill()?;
         std::thread::sleep(Duration::from_secs(5));
         expect(theirs, "INFO replication", "master_link_status:up")
     })?;
-    // A full sync has to fit on the two that are left, too.
+    // What the link has read ahead while it was refused must not take the room that it waits for.
     beside_writes([ours, theirs], 2_000_000, || {
+        run(theirs, "CONFIG SET maxmemory 9mb")?;
+        std::thread::sleep(Duration::from_secs(4));
+        run(theirs, "CONFIG SET maxmemory 14mb").map(drop)
+    })?;
+    run(theirs, "CONFIG SET maxmemory 16mb")?;
+    // A full sync has to fit on the two that are left, too.
+    beside_writes([ours, theirs], 3_000_000, || {
         let syncs = full_syncs(&standby)?;
         run(ours, "CONFIG SET repl-backlog-size 1;CLIENT KILL TYPE replica")?;
         harness::container::eventually(TIMEOUT, || {
@@ -232,7 +239,11 @@ fn beside_writes(
     harness::container::eventually(TIMEOUT, || {
         match keys_at(source)?.symmetric_difference(&keys_at(standby)?).count() {
             0 => Ok(()),
-            count => Err(format!("{count} keys are at only one site").into()),
+            count => {
+                let info = run(standby, "INFO replication")?;
+                Err(format!("{count} keys are at only one site after the writes from {first_key}: {info}")
+                    .into())
+            }
         }
     })
 }
