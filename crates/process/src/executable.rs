@@ -1,7 +1,8 @@
 //! The pages of the program's own file.
 //!
 //! Megabytes of it are read once: relocations, and the code that parses flags and loads data. Unmapped, they are
-//! plain page cache, which the kernel reclaims first and does not count as resident.
+//! plain page cache, which the kernel reclaims first and does not count as resident. A small node that is well above
+//! its limit does that again (`memory_thread`).
 //!
 //! Recent kernels cache a file in blocks of up to 2 MB (large folios), and map a whole block for one access. The little
 //! code that an idle node runs would then bring nearly all of the program back. They do that only for a block that lies

@@ -10,7 +10,7 @@
 use crate::allocator::release_large_blocks;
 #[cfg(target_os = "linux")]
 use crate::huge_pages::HugePages;
-use crate::usage::{Allocator, resident_bytes};
+use crate::usage::{Allocator, resident_and_file_bytes, resident_bytes};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -28,6 +28,8 @@ const PERIODS_AT_REST: u32 = 3;
 const EXCESS_SHARE: u64 = 10;
 /// Likewise near the limit, if this share of it is resident but not in use.
 const IDLE_SHARE: u64 = 4;
+/// The least time between two releases of the program's pages, since those in use have to be mapped again.
+const PROGRAM_PERIOD: Duration = Duration::from_secs(60);
 /// How long the allocator leaves purging to this thread.
 const PURGE_DELAY: Duration = Duration::from_secs(60);
 
@@ -83,7 +85,7 @@ impl MemoryThread {
         let started = std::thread::Builder::new().name("memory".into()).spawn(move || {
             #[cfg(target_os = "linux")]
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
-            let (mut periods, mut watch) = (0, Watch { allocator, ask_for_pages, least_resident: 0 });
+            let (mut periods, mut watch) = (0, Watch::new(allocator, ask_for_pages));
             loop {
                 let (waited, period, looks) = if is_at_rest() {
                     rest(PERIOD * PERIODS_AT_REST);
@@ -123,9 +125,15 @@ struct Watch<F> {
     ask_for_pages: F,
     /// The lowest resident size since the last such purge.
     least_resident: u64,
+    /// What is left of [`PROGRAM_PERIOD`]. Time at rest does not count.
+    program_pause: Duration,
 }
 
 impl<F: Fn()> Watch<F> {
+    fn new(allocator: Allocator, ask_for_pages: F) -> Watch<F> {
+        Watch { allocator, ask_for_pages, least_resident: 0, program_pause: Duration::ZERO }
+    }
+
     /// Looks so often in this `period`. Returns false when the thread is to end.
     fn wait(&mut self, period: Duration, ended: &mpsc::Receiver<()>, limit: u64, looks: u32) -> bool {
         let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
@@ -134,11 +142,22 @@ impl<F: Fn()> Watch<F> {
             return sleeps(period);
         }
         (0..looks).all(|_| {
-            let (resident, excess) = (resident_bytes(), limit / EXCESS_SHARE);
+            let ([resident, files], excess) = (resident_and_file_bytes(), limit / EXCESS_SHARE);
+            if self.releases_program(limit, resident, files, period / looks) {
+                crate::executable::release_pages();
+            }
             release_large_blocks(if resident > limit - excess { 0 } else { excess });
             self.look(limit, resident, IS_PURGE_WANTED.swap(false, Ordering::Relaxed), resident_bytes);
             sleeps(period / looks)
         })
+    }
+
+    /// Whether the program is a good part of an excess. Much of it ran only while the node joined, loaded and filled.
+    fn releases_program(&mut self, limit: u64, resident: u64, files: u64, passed: Duration) -> bool {
+        let excess = limit / EXCESS_SHARE;
+        let is_due = self.program_pause.is_zero() && resident > limit + excess && files > excess / 4;
+        self.program_pause = if is_due { PROGRAM_PERIOD } else { self.program_pause.saturating_sub(passed) };
+        is_due
     }
 
     fn look(&mut self, limit: u64, resident: u64, is_wanted: bool, resident_now: impl Fn() -> u64) {
@@ -192,11 +211,19 @@ mod tests {
     }
 
     #[test]
+    fn the_program_is_released_seldom_and_only_where_it_weighs() {
+        let mut watch = Watch::new(mock(|| 0, || ()), || ());
+        let mut releases = |limit, resident| watch.releases_program(limit, resident, 17, PROGRAM_PERIOD / 2);
+        assert!(!releases(200, 220) && !releases(2_000, 2_400));
+        assert_eq!([(); 4].map(|()| releases(200, 221)), [true, false, false, true]);
+    }
+
+    #[test]
     fn other_threads_are_asked_for_their_pages_while_the_process_grows_beside_pages_that_a_purge_leaves() {
         const PERCENT: u64 = 1 << 40;
         let asks = std::cell::Cell::new(0);
         let ask_for_pages = || asks.set(asks.get() + 1);
-        let mut watch = Watch { allocator: mock(|| 60 * PERCENT, || ()), ask_for_pages, least_resident: 0 };
+        let mut watch = Watch::new(mock(|| 60 * PERCENT, || ()), ask_for_pages);
         let mut look = |resident, is_wanted, purged| {
             watch.look(100 * PERCENT, resident * PERCENT, is_wanted, || purged * PERCENT);
             asks.take()
