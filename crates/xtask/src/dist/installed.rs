@@ -53,7 +53,7 @@ pub(crate) fn check_memory(prefix: &Path) -> Result<()> {
             "--warmup=0",
         ]))?;
         super::expect("MEMORY PURGE", &server.ask("MEMORY PURGE")?, "+OK")?;
-        Ok([server.memory("used_memory")?, server.memory("used_memory_rss")?])
+        Ok([server.memory("used_memory")?, server.memory("used_memory_rss")? - server.file_bytes()?])
     };
     let (before, after) = (memory_with(KEYS / 10)?, memory_with(KEYS / 10 + KEYS)?);
     let [counted, resident] = [0, 1].map(|index| (after[index] - before[index]) / f64::from(KEYS));
@@ -105,6 +105,18 @@ impl Server {
         let info = self.ask("INFO memory")?;
         let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.parse().ok());
         value.ok_or_else(|| format!("INFO has no {field}"))
+    }
+
+    /// The resident pages of files, where the system tells. They grow with the code that has run, and not with the keys.
+    fn file_bytes(&self) -> Result<f64> {
+        if !cfg!(target_os = "linux") {
+            return Ok(0.0);
+        }
+        let path = format!("/proc/{}/status", self.child.id());
+        let status = std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
+        let figure = status.split_whitespace().skip_while(|word| *word != "RssFile:").nth(1);
+        let kibibytes = figure.and_then(|it| it.parse::<f64>().ok());
+        kibibytes.map(|it| it * 1024.0).ok_or_else(|| format!("{path} has no RssFile"))
     }
 
     pub(super) fn check_has_memory_limit(&self) -> Result<()> {
