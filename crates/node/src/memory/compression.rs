@@ -151,7 +151,11 @@ impl Compression {
         }
         let of = |db: u8| {
             let saved_share = f32::from_bits(self.saved_shares[usize::from(db)].load(Relaxed));
-            work::reducible_bytes(store.data_bytes(db), store.compressed_totals(db), saved_share.into())
+            work::reducible_bytes(
+                store.bytes_without_indexes(db),
+                store.compressed_totals(db),
+                saved_share.into(),
+            )
         };
         store.used_databases().map(of).sum()
     }

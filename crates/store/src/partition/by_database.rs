@@ -11,7 +11,12 @@ impl Partition {
     /// Memory of a database's keys and values. Spare capacity of its tables is left out: eviction cannot
     /// free that, and it depends on the number of partitions.
     pub fn data_bytes(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, |database| database.data_bytes()) + self.search_bytes(Some(db))
+        self.bytes_without_indexes(db) + self.search_bytes(Some(db))
+    }
+
+    /// The part of [`Partition::data_bytes`] that compression has an effect on.
+    pub fn bytes_without_indexes(&self, db: u8) -> u64 {
+        self.database(db).map_or(0, |database| database.data_bytes())
     }
 
     /// The databases whose [`Partition::data_bytes`] may have changed since the last call.

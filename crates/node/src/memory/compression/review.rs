@@ -98,7 +98,9 @@ fn evicts_any(policy: Policy) -> bool {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Held {
     pub(super) keys: u64,
+    /// Of the keys and values alone.
     pub(super) bytes: u64,
+    bytes_with_indexes: u64,
     pub(super) writes: u64,
     pub(super) compressed: CompressedTotals,
     tables: u32,
@@ -250,8 +252,10 @@ impl Compression {
         let saved_share = if work.has_plain_values() { work.saved_share } else { 0.0 };
         let spare_bytes = store.all_hot_bytes() + reducible_bytes(held.bytes, held.compressed, saved_share);
         for reuse in Reuse::ALL {
-            store
-                .set_hot_bytes_max(reuse, hot_bytes_max(reuse, held.bytes, spare_bytes, fill.stored, evicts));
+            store.set_hot_bytes_max(
+                reuse,
+                hot_bytes_max(reuse, held.bytes_with_indexes, spare_bytes, fill.stored, evicts),
+            );
         }
         let is_contended =
             Reuse::ALL.iter().any(|reuse| !store.has_hot_room(*reuse, store.hot_bytes(*reuse)));
@@ -284,9 +288,10 @@ impl Compression {
         let store = rules.stores.of_db(db).filter(|it| it.rules.maxmemory > 0)?;
         let own_limit =
             store.rules.maxmemory as f64 * if store.home.is_some() { 1.0 } else { rules.held_share };
-        let own = held.bytes as f64 / own_limit;
+        let own = held.bytes_with_indexes as f64 / own_limit;
         let stored = self.store_limits.fill(db).unwrap_or(own);
-        let plain = stored.max(own) * (1.0 + held.compressed.saved_bytes() as f64 / held.bytes.max(1) as f64);
+        let plain = stored.max(own)
+            * (1.0 + held.compressed.saved_bytes() as f64 / held.bytes_with_indexes.max(1) as f64);
         Some((own, Fill { stored: stored.max(own), plain }))
     }
 
@@ -297,7 +302,8 @@ impl Compression {
             for db in store.used_databases() {
                 let held = all.entry(db).or_default();
                 held.keys += store.len(db);
-                held.bytes += store.data_bytes(db);
+                held.bytes += store.bytes_without_indexes(db);
+                held.bytes_with_indexes += store.data_bytes(db);
                 held.writes += store.tidy_compression(db);
                 held.tables += 1;
                 held.compressed += store.compressed_totals(db);

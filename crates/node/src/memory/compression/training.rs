@@ -206,7 +206,7 @@ impl StoredValues<'_> {
         for (id, keys) in (0..).zip(&mut values.keys) {
             let Some(State { store, .. }) = guard.switch_to(locks, PartitionId(id)) else { continue };
             *keys = store.len(db);
-            values.sizes.0 += store.data_bytes(db);
+            values.sizes.0 += store.bytes_without_indexes(db);
             values.sizes.1 += store.compressed_totals(db).saved_bytes();
         }
         values
