@@ -160,6 +160,12 @@ impl Usage {
         self.kept_bytes().saturating_sub(self.reducible_bytes())
     }
 
+    /// The same with the overhead that is too new to count, unless eviction can make up for it later.
+    pub(crate) fn needed_bytes_with_new_overhead(&self) -> u64 {
+        let latest = self.data.bytes.get() + self.data.other_bytes.load(Relaxed);
+        latest.max(self.kept_bytes()).saturating_sub(self.reducible_bytes())
+    }
+
     /// What is counted exactly, but in no partition.
     #[inline]
     fn bytes_beside_data(&self) -> u64 {
@@ -171,7 +177,7 @@ impl Usage {
         self.stage_bytes.load(Relaxed) + self.unapplied_bytes.load(Relaxed)
     }
 
-    /// What is allocated and not about to be freed, staged beside the data, exempt, or kept for followers or the trainer.
+    /// What is allocated and not about to be freed, staged beside the data, exempt, or kept for followers.
     fn allocated_bytes(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.node.platform.discarded_bytes();
@@ -180,7 +186,7 @@ impl Usage {
             .memory_used()
             .unwrap_or(0)
             .saturating_sub(discarded + self.uncounted_bytes() + self.backlog_bytes.load(Relaxed))
-            .saturating_sub(self.compressor.sample_bytes() + self.exempt_bytes())
+            .saturating_sub(self.exempt_bytes())
     }
 
     /// Memory in transit now, if there is a budget for it.
@@ -191,7 +197,7 @@ impl Usage {
     /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
         let others = self.bytes_beside_data() + self.overhead_bytes.load(Relaxed);
-        self.allocated_bytes().saturating_sub(data_bytes + others)
+        self.allocated_bytes().saturating_sub(data_bytes + others + self.compressor.sample_bytes())
     }
 
     /// How much may be in transit before clients have to wait; `u64::MAX` without a limit.
@@ -294,7 +300,8 @@ impl Usage {
             buffered = u64::MAX;
         }
         let rest = self.allocated_bytes().saturating_sub(self.data.bytes.get() + self.bytes_beside_data());
-        let transit = buffered.saturating_mul(COPIES);
+        // The trainer states only the most that it needs. Taken from the rest, that would lower the overhead.
+        let transit = buffered.saturating_mul(COPIES).saturating_add(self.compressor.sample_bytes());
         self.estimate_overhead(now, rest, transit);
         // New overhead counts only a second later. Without eviction, nothing gives back what is taken meanwhile.
         let latest = if self.data.evicts.load(Relaxed) { 0 } else { rest.saturating_sub(transit) };

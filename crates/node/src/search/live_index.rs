@@ -204,7 +204,7 @@ impl LiveIndex {
     /// The indexes together may always take that share: copies, a log or overhead can take a node above its limit first.
     fn has_room(&self, excess_share: u64) -> bool {
         let limit = self.usage.limit();
-        let excess = self.usage.needed_bytes().saturating_sub(limit);
+        let excess = self.usage.needed_bytes_with_new_overhead().saturating_sub(limit);
         limit == 0 || excess.min(self.bytes_of_all.load(Relaxed).max(0) as u64) <= limit / excess_share
     }
 

@@ -244,7 +244,7 @@ impl Compressor {
         self.dictionaries.bytes.load(Relaxed)
     }
 
-    /// The memory of the samples of a training in progress.
+    /// The most memory that the samples of a training in progress take.
     #[inline]
     pub fn sample_bytes(&self) -> u64 {
         self.sample_bytes.load(Relaxed)

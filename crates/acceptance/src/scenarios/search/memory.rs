@@ -30,7 +30,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let reply = count_past(client, "being built")?;
     report.require("an index that cannot fit says so", reply.contains("does not fit"), &reply);
     report.require_ok("FT.INFO answers", call(client, "FT.INFO i").map(drop));
-    report.at_most("memory under noeviction", percent(client, "used_memory")?, 115.0, "%");
+    report.at_most("memory under noeviction", percent(client, "used_memory")?, 110.0, "%");
 
     call(client, "CONFIG SET maxmemory-policy allkeys-lru")?;
     report.at_least("keys found under allkeys-lru", count_past(client, "Timeout")?.parse()?, 700.0, "");
