@@ -36,6 +36,30 @@ const PATCHES: &[Patch] = &[
   h = cast(unsigned int, wide);",
     },
     Patch { file: "lstring.c", old: "for (l1=l; l1>=step;", new: "for (l1=rest; l1>=step;" },
+    // Scripts convert counters and times at every run, and `strtod` and `sprintf` are slow for them.
+    Patch {
+        file: "lobject.c",
+        old: "  *result = lua_str2number(s, &endptr);",
+        new: "  long long whole = 0;
+  int digits;
+  for (digits = 0; digits < 15 && s[digits] >= '0' && s[digits] <= '9'; digits++)
+    whole = 10 * whole + (s[digits] - '0');
+  *result = cast_num(whole);
+  if (digits > 0 && s[digits] == 0) return 1;
+  *result = lua_str2number(s, &endptr);",
+    },
+    Patch {
+        file: "lvm.c",
+        old: "    lua_number2str(s, n);",
+        new: "    if (n >= 1 && n < 1e14 && n == cast_num((long long)n)) {
+      char *const end = s + sizeof s, *first = end;
+      long long rest;
+      for (rest = (long long)n; rest > 0; rest /= 10) *--first = cast(char, '0' + rest % 10);
+      setsvalue2s(L, obj, luaS_newlstr(L, first, end - first));
+      return 1;
+    }
+    lua_number2str(s, n);",
+    },
     // Whether the top of the stack is like a table from `lua_createtable(L, n, 0)`, apart from its values.
     Patch {
         file: "ltable.c",

@@ -212,3 +212,21 @@ fn structs_round_trip() {
         assert_eq!(eval(&mut engine, &body), expect, "{body}");
     }
 }
+
+#[test]
+fn whole_numbers_convert_like_all_others() {
+    let mut engine = Engine::new(Settings::default());
+    let mut text_of = |expression: String| eval(&mut engine, &format!("return {expression}"));
+    let around_powers = (0..19).map(|power| 10_u64.pow(power)).flat_map(|it| [it - 1, it, it + 1, it / 7]);
+    for number in around_powers {
+        let forms = ["#", "0#", "-#", "#.5", "#e1", "# ", "0x#", "#x", ""];
+        for text in forms.map(|form| form.replace('#', &number.to_string())) {
+            // A leading space changes no value, and leads to `strtod`.
+            let read = |space| format!("string.format('%.17g', tonumber('{space}{text}') or -0.25)");
+            assert_eq!(text_of(read("")), text_of(read(" ")), "{text:?}");
+            let value = format!("(tonumber('{text}') or 0)");
+            let written = text_of(format!("{value} .. ''"));
+            assert_eq!(written, text_of(format!("string.format('%.14g', {value})")), "{text:?}");
+        }
+    }
+}
