@@ -31,6 +31,8 @@ use stdx::Wall;
 const REMEMBERED_BYTES_MIN: usize = 128;
 /// But one is remembered for every so many entries, so that a loop over a counter does not fill the log.
 const ENTRIES_PER_REMEMBERED: usize = 8;
+/// What a partition keeps of its log for the next script.
+const KEPT_BYTES_MAX: usize = 512;
 
 /// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. No allocation while empty.
 #[derive(Default, Debug)]
@@ -121,9 +123,9 @@ impl Undo {
         self.whole.get(&(db, hash)).is_some_and(|&index| self.keys[self.entries[index].key.clone()] == *key)
     }
 
-    /// Frees what is small, and hands on what may take long to free.
-    pub(crate) fn discard(self, garbage: &mut Garbage) {
-        for entry in self.entries {
+    /// Frees what is small, and hands on what may take long to free. Keeps the buffers of a short log.
+    pub(crate) fn clear(&mut self, garbage: &mut Garbage) {
+        for entry in self.entries.drain(..) {
             match entry.inverse {
                 Inverse::Database(database) => garbage.discard_database(database),
                 Inverse::Key(record) => garbage.discard_record(record),
@@ -140,6 +142,12 @@ impl Undo {
                 Inverse::Collection(undo) => undo.discard(&mut garbage.remains),
                 Inverse::Filter(undo) => undo.discard(&mut garbage.remains),
             }
+        }
+        self.keys.clear();
+        if size_of::<Entry>() * self.entries.capacity() + self.keys.capacity() > KEPT_BYTES_MAX
+            || !self.whole.is_empty()
+        {
+            *self = Undo::default();
         }
     }
 }

@@ -56,7 +56,7 @@ impl Partition {
             self.cache_leases.keep(&leases);
         }
         if !self.undo.is_empty() {
-            std::mem::take(&mut self.undo).discard(&mut self.garbage);
+            self.undo.clear(&mut self.garbage);
         }
     }
 
@@ -92,7 +92,7 @@ impl Partition {
     /// The changes stay; large values that the log kept become the partition's garbage.
     pub fn discard_undo(&mut self, mut undo: Undo) {
         self.keep_cache_leases(&mut undo);
-        undo.discard(&mut self.garbage);
+        undo.clear(&mut self.garbage);
     }
 
     /// Makes the log's changes of cache leases final. Needed before a rollback that is to be reversed by
