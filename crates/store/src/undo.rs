@@ -34,7 +34,7 @@ const ENTRIES_PER_REMEMBERED: usize = 8;
 /// What a partition keeps of its log for the next script.
 const KEPT_BYTES_MAX: usize = 512;
 
-/// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. No allocation while empty.
+/// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. A new one allocates nothing.
 #[derive(Default, Debug)]
 pub struct Undo {
     pub(crate) entries: Vec<Entry>,
