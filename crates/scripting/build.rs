@@ -83,6 +83,7 @@ LUA_API int lua_gettop (",
     },
     // Where the running C function was called. If the next instruction tests its result, also which outcome has more
     // code behind it: 1 if it equals `number`, 2 if it does not, 3 if it is true and no variable keeps it. Else 0.
+    // The first two are 5 and 6 if no variable keeps it.
     Patch {
         file: "ldebug.c",
         old: "LUA_API int lua_getstack (",
@@ -108,7 +109,7 @@ LUA_API int lua_callsite (lua_State *L, unsigned *site, lua_Number *number) {
   if (GET_OPCODE(test) != OP_EQ || (b != result && c != result) || !ISK(other)) return 0;
   if (!ttisnumber(&p->k[INDEXK(other)])) return 0;
   *number = nvalue(&p->k[INDEXK(other)]);
-  return leads_on(p, pc + 2) != a ? 1 : 2;
+  return (leads_on(p, pc + 2) != a ? 1 : 2) + (luaF_getlocalname(p, result + 1, pc + 1) == NULL ? 4 : 0);
 }
 
 LUA_API int lua_getstack (",

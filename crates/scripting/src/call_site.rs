@@ -24,6 +24,9 @@ pub enum Usage {
         leading_on: i16,
         /// A reply for which the comparison has the other outcome.
         other: i16,
+        /// That number, if the script does nothing else with the reply. Any reply may then stand for the true one,
+        /// if it is no error and the comparison has the same outcome.
+        only_with: Option<i16>,
     },
     /// It only asks whether there is a value, and has more code for that case: `if redis.call(...) then`.
     Tested,
@@ -33,11 +36,12 @@ impl Usage {
     /// From what `lua_callsite` reports: see `build.rs`.
     pub(crate) fn of_test(outcome: i32, number: f64) -> Usage {
         let (equal, unequal) = (number as i16, i16::from(number == 0.0));
+        let only_with = (outcome > 4).then_some(equal);
         match outcome {
-            1 | 2 if f64::from(equal) != number => Usage::Unknown,
-            1 => Usage::Compared { leading_on: equal, other: unequal },
-            2 => Usage::Compared { leading_on: unequal, other: equal },
             3 => Usage::Tested,
+            _ if f64::from(equal) != number => Usage::Unknown,
+            1 | 5 => Usage::Compared { leading_on: equal, other: unequal, only_with },
+            2 | 6 => Usage::Compared { leading_on: unequal, other: equal, only_with },
             _ => Usage::Unknown,
         }
     }

@@ -41,20 +41,22 @@ fn sites_of(body: &str) -> Vec<CallSite> {
 
 #[test]
 fn a_test_tells_the_reply_that_leads_on() {
-    let compared = |leading_on, other| Usage::Compared { leading_on, other };
+    let compared = |leading_on, other, only_with| Usage::Compared { leading_on, other, only_with };
     for (body, usage) in [
         ("@", Usage::Discarded),
         ("return @", Usage::Unknown),
         ("pcall(redis.call, 'X')", Usage::Unknown),
-        ("if @ == 1 then ... end", compared(1, 0)),
-        ("if 0 == @ then ... end", compared(0, 1)),
-        ("if @ ~= 0 then ... end", compared(1, 0)),
-        ("if @ == 1 then return 0 end ...", compared(0, 1)),
-        ("if @ ~= 7 then return 0 end ...", compared(7, 0)),
-        ("if @ == 1 then ... return 1 end return 0", compared(1, 0)),
-        ("local is_empty = @ == 0", compared(0, 1)),
-        ("local n = @ if n == -2 then ... end", compared(-2, 0)),
-        ("repeat until @ == 1", compared(1, 0)),
+        ("if @ == 1 then ... end", compared(1, 0, Some(1))),
+        ("if 0 == @ then ... end", compared(0, 1, Some(0))),
+        ("if @ ~= 0 then ... end", compared(1, 0, Some(0))),
+        ("if @ == 1 then return 0 end ...", compared(0, 1, Some(1))),
+        ("if @ ~= 7 then return 0 end ...", compared(7, 0, Some(7))),
+        ("if @ == 1 then ... return 1 end return 0", compared(1, 0, Some(1))),
+        ("local is_empty = @ == 0", compared(0, 1, Some(0))),
+        ("local n = @ if n == -2 then ... end", compared(-2, 0, None)),
+        ("local a, n = 1, @ if 1 == n then ... end", compared(1, 0, None)),
+        ("local n = @ repeat if n == 1 then ... end until true", compared(1, 0, None)),
+        ("repeat until @ == 1", compared(1, 0, Some(1))),
         ("if @ == 0.5 or @ == 1e9 then ... end", Usage::Unknown),
         ("if @ == 'a' or @ == ARGV[1] then ... end", Usage::Unknown),
         ("if @ then ... end", Usage::Tested),

@@ -61,6 +61,8 @@ pub(crate) struct Setup {
 pub(crate) enum Need {
     /// Only whether it is an error.
     Success,
+    /// Only that, and whether it is this number.
+    Equality(i16),
     Result,
 }
 
@@ -107,6 +109,11 @@ pub(super) struct Outgoing<'a> {
 
 fn is_error(result: &[u8]) -> bool {
     result.starts_with(b"-")
+}
+
+fn is_number(result: &[u8], number: i16) -> bool {
+    let digits = result.strip_prefix(b":").and_then(|it| str::from_utf8(it.trim_ascii_end()).ok());
+    digits.and_then(|it| it.parse().ok()) == Some(number)
 }
 
 /// The log of an attempt's operations, and what its present run has assumed of them.
@@ -300,13 +307,13 @@ impl Speculation {
         if self.needs_parts || is_pending && !self.may_assume() {
             return None;
         }
-        if is_pending && need == Need::Result {
+        if is_pending && need != Need::Success {
             self.predict(mark)?;
         }
         for logged in &mut self.log[mark..] {
             let Some(slot) = logged.slot.take() else { continue };
             logged.assumed = Some(need);
-            if let (Outcome::Pending(Some(prediction)), Need::Result) = (&logged.outcome, need) {
+            if let (Outcome::Pending(Some(prediction)), false) = (&logged.outcome, need == Need::Success) {
                 results[slot] = prediction.result.to_vec();
             }
         }
@@ -457,8 +464,8 @@ impl Speculation {
         let logged = &self.log[at];
         Some(match (logged.assumed?, logged.exact_prediction()) {
             (Need::Success, _) => digest_of(None),
-            (Need::Result, Some(seen)) if self.predictor.allows_any_order() => digest_in_any_order(seen),
-            (Need::Result, _) => digest_of(logged.result().map(|it| &**it)),
+            (_, Some(seen)) if self.predictor.allows_any_order() => digest_in_any_order(seen),
+            _ => digest_of(logged.result().map(|it| &**it)),
         })
     }
 
@@ -480,7 +487,12 @@ impl Speculation {
         });
         let is_right = match logged.assumed {
             Some(Need::Success) => !is_error(result) || planted("overlook-the-error-of-an-unused-reply"),
-            Some(Need::Result) => foreseen.is_some() || planted("trust-a-guess"),
+            Some(_) if foreseen.is_some() || planted("trust-a-guess") => true,
+            Some(Need::Equality(number)) => {
+                let outcome = |it: &[u8]| (!is_error(it)).then(|| is_number(it, number));
+                outcome(result).is_some() && logged.result().and_then(|it| outcome(it)) == outcome(result)
+            }
+            Some(Need::Result) => false,
             None => true,
         };
         if !is_right {

@@ -427,13 +427,19 @@ impl TransactionRunner<'_> {
     ) -> Result<(), Pause> {
         let (rounds, version) = (&mut attempt.rounds, call.called.version);
         let is_scan = matches!(call.command.run, Run::Scan);
-        let is_discarded = call.called.site.usage == Usage::Discarded && !is_scan;
-        let need = if is_discarded { Need::Success } else { Need::Result };
+        let need = match (call.called.site.usage, &next) {
+            (Usage::Discarded, _) if !is_scan => Need::Success,
+            // Other answers are computed from several results.
+            (Usage::Compared { only_with: Some(number), .. }, Next::Done(Answer::Result(_))) => {
+                Need::Equality(number)
+            }
+            _ => Need::Result,
+        };
         let reply = match next {
             Next::Done(Answer::Known(reply)) => reply,
             Next::Done(answer) if let Some(assumed) = rounds.assume(mark, need) => match assumed {
                 Need::Success => protocol::reply::OK.to_vec(),
-                Need::Result => answer.resolve(rounds, version),
+                Need::Equality(_) | Need::Result => answer.resolve(rounds, version),
             },
             next => {
                 script.waiting = Some((call, next));
