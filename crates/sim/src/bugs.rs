@@ -149,6 +149,10 @@ pub const BUGS: &[Bug] = &[
     Bug { name: "serve-a-closed-prefix", what: "keys are written while the rule for their prefix changes" },
     Bug { name: "trust-a-guess", what: "a script commits although it has run on a wrong reply" },
     Bug {
+        name: "keep-a-request-with-a-wrong-guess",
+        what: "a script that has run on a wrong reply does not run again",
+    },
+    Bug {
         name: "keep-the-writes-of-a-wrong-guess",
         what: "a participant does not undo a run that went on with a wrong reply",
     },

@@ -17,6 +17,7 @@ mod budget;
 mod copies;
 mod log;
 mod predictor;
+mod runs;
 
 pub(crate) use self::budget::Budget;
 
@@ -73,7 +74,7 @@ pub(crate) enum Review {
     Incomplete,
     /// All assumptions so far were right.
     Right,
-    /// One was wrong, and a new run has begun.
+    /// One was wrong: [`Speculation::run_again`] has to follow.
     Wrong,
     /// No new run is possible.
     Failed,
@@ -122,6 +123,8 @@ pub(crate) struct Speculation {
     /// The operations of the present run.
     log: Vec<Logged>,
     shares: Vec<Share>,
+    /// For each request that it may yet keep from the former run, how many operations that has made.
+    right: Vec<Option<usize>>,
     /// How many of them are pending. None before `executed` is, and none for this node before `executed_here`.
     pending: usize,
     executed: usize,
@@ -161,6 +164,7 @@ impl Speculation {
             me,
             log: Vec::new(),
             shares: Vec::new(),
+            right: Vec::new(),
             pending: 0,
             executed: 0,
             executed_here: 0,
@@ -210,7 +214,7 @@ impl Speculation {
         let (names, prediction) = self.predictor.step(planned, self.log.len());
         if let Some(logged) = replayed {
             let was_used = logged.assumed != Some(Need::Success);
-            self.log.push(Logged { names, slot, timer, assumed: None, ..logged });
+            self.log.push(Logged { names, slot, timer, assumed: None, is_wrong: false, ..logged });
             let logged = self.log.last()?;
             let result = logged.result().expect("a new run begins only when all have run");
             if was_used {
@@ -229,39 +233,18 @@ impl Speculation {
             timer,
             spent: Spent::default(),
             assumed: None,
+            is_wrong: false,
             outcome: Outcome::Pending(prediction),
         };
-        self.has_remote |= node != self.me;
         self.bytes += logged.log_bytes();
-        (self.pending, self.pending_bytes) = (self.pending + 1, self.pending_bytes + logged.round_bytes());
-        self.log.push(logged);
+        self.push_pending(logged);
         None
     }
 
-    /// If a participant has run operations that the run has not made, it undoes all, and gets those of the run again.
-    fn diverge(&mut self, participant: usize) {
-        let share = &mut self.shares[participant];
-        if share.ahead.is_empty() {
-            return;
-        }
-        self.bytes -= share.ahead.drain(..).map(|it| it.log_bytes()).sum::<usize>();
-        for (at, logged) in self.log.iter_mut().enumerate().filter(|(_, it)| it.participant == participant) {
-            // A command that waited for another participant has taken this result since, and freed its slot.
-            if at < self.made_before_round && !planted("keep-a-freed-slot") && logged.slot.take().is_some() {
-                logged.assumed = Some(Need::Result);
-            }
-            logged.outcome = Outcome::Pending(logged.result().cloned().map(Prediction::exact));
-            self.has_assumptions |= logged.assumed.is_some();
-            (self.pending, self.pending_bytes) =
-                (self.pending + 1, self.pending_bytes + logged.round_bytes());
-        }
-        (self.executed, self.executed_here, share.needs_undo) = (0, 0, true);
-        self.has_remote |= !share.is_here;
-    }
-
-    /// No further operation of the former run will be made again.
-    fn diverge_all(&mut self) {
-        (0..self.shares.len()).for_each(|participant| self.diverge(participant));
+    fn push_pending(&mut self, logged: Logged) {
+        self.has_remote |= !self.shares[logged.participant].is_here;
+        (self.pending, self.pending_bytes) = (self.pending + 1, self.pending_bytes + logged.round_bytes());
+        self.log.push(logged);
     }
 
     /// The place of the next operation.
@@ -283,6 +266,7 @@ impl Speculation {
 
     fn drop_log(&mut self) {
         self.log.clear();
+        self.drop_undone(u16::MAX);
         self.predictor.forget();
         (self.executed, self.executed_here, self.bytes, self.is_whole) = (0, 0, 0, false);
     }
@@ -495,6 +479,7 @@ impl Speculation {
             Some(Need::Result) => false,
             None => true,
         };
+        logged.is_wrong = !is_right;
         if !is_right {
             self.first_wrong = self.first_wrong.into_iter().chain([at]).min();
         }
@@ -559,16 +544,6 @@ impl Speculation {
             return Some(Review::Failed);
         }
         self.budget.run_again(wrong as u64);
-        self.predictor.run_again();
-        for logged in self.log.drain(..).rev() {
-            self.shares[logged.participant].ahead.push_front(logged);
-        }
-        (self.executed, self.executed_here, self.made_before_round) = (0, 0, 0);
-        for participant in 0..self.shares.len() {
-            if std::mem::take(&mut self.shares[participant].has_overtaken) {
-                self.diverge(participant);
-            }
-        }
         Some(Review::Wrong)
     }
 }

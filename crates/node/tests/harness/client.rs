@@ -24,6 +24,8 @@ pub(crate) struct Client {
     pub(crate) is_open: bool,
     /// What it gets is not decoded.
     is_raw: bool,
+    /// What it writes reaches its node in one piece.
+    writes_at_once: bool,
 }
 
 impl Client {
@@ -41,7 +43,8 @@ impl Client {
             return;
         }
         let len = self.outgoing.len();
-        let cut = if random.chance(0.2) { random.below(len as u64) as usize } else { len };
+        let is_cut = !self.writes_at_once && random.chance(0.2);
+        let cut = if is_cut { random.below(len as u64) as usize } else { len };
         if let Some(input) = worker.input(self.key) {
             input.extend(self.outgoing.drain(..cut));
             worker.process(self.key);
@@ -86,6 +89,7 @@ impl Cluster {
             replies: VecDeque::new(),
             is_open: true,
             is_raw: false,
+            writes_at_once: false,
         });
         ClientId(self.clients.len() - 1)
     }
@@ -117,6 +121,11 @@ impl Cluster {
     /// Writes a command.
     pub(crate) fn send_words(&mut self, client: ClientId, words: &[&[u8]]) {
         protocol::encode_command(&mut self.clients[client.0].outgoing, words);
+    }
+
+    /// From now on, the node of a client reads all that it has written in one piece.
+    pub(crate) fn write_at_once(&mut self, client: ClientId) {
+        self.clients[client.0].writes_at_once = true;
     }
 
     /// What a client has got since the last call. From the first on, that need not be replies.

@@ -9,6 +9,7 @@ mod consecutive_scripts;
 mod contention;
 mod databases;
 mod every_command;
+mod kept_scripts;
 mod pipelines;
 mod scripts;
 

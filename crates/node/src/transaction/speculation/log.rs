@@ -2,8 +2,11 @@
 
 use super::Need;
 use super::predictor::{Names, Prediction};
+use crate::base::ArgvIter;
+use crate::transaction::Operation;
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
+use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,6 +20,8 @@ pub(super) struct Logged {
     pub(super) timer: Timer,
     pub(super) spent: Spent,
     pub(super) assumed: Option<Need>,
+    /// Its result was not as assumed.
+    pub(super) is_wrong: bool,
     pub(super) outcome: Outcome,
 }
 
@@ -27,6 +32,10 @@ pub(super) enum Outcome {
 }
 
 impl Logged {
+    pub(super) fn decode(&self) -> (Operation, SmallVec<[&[u8]; 8]>) {
+        Operation::decode(&mut ArgvIter { bytes: &self.encoded }).expect("this node has encoded it")
+    }
+
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.outcome, Outcome::Pending(_))
     }
@@ -62,6 +71,8 @@ pub(super) struct Share {
     pub(super) is_here: bool,
     /// What it has run for the former run, and the present one has yet to make.
     pub(super) ahead: VecDeque<Logged>,
+    /// What it will undo of those, for requests that the run [may keep](super::runs).
+    pub(super) undone: VecDeque<Logged>,
     /// It has run operations that are no longer in the log.
     pub(super) needs_undo: bool,
     /// It has run one before blocked clients that had to be served first.

@@ -9,6 +9,7 @@
 //! 6. What a read answers if its keys are missing, and what most writes answer.
 
 use super::copies::Copies;
+use super::log::Logged;
 use super::{Outgoing, Planned, is_error};
 use crate::base::IdHasher;
 use crate::transaction::Operation;
@@ -26,6 +27,9 @@ use stdx::{Wall, planted};
 const FIRST_GUESS: &[u8] = b":1\r\n";
 /// The guess for a reply of which the script only asks whether there is one.
 const ANY_VALUE: &[u8] = b"$0\r\n\r\n";
+/// So many keys of a request are remembered while it is compared with the former run. One that comes back to a further
+/// key after a write is planned again.
+const CHECKED_KEYS_MAX: usize = 256;
 
 pub(super) type ByHash<T> = HashMap<u64, T, BuildHasherDefault<IdHasher>>;
 
@@ -49,6 +53,8 @@ pub(super) struct Names {
     command: u64,
     /// It only reads, and the run has not written to its keys.
     reads_unwritten_keys: bool,
+    /// It writes or draws, and so changes what later operations find.
+    is_write: bool,
 }
 
 /// The writes of the present run to a key. A name stands for its keys in all databases, as MOVE reaches into others.
@@ -148,16 +154,8 @@ impl Predictor {
         let names = self.names_of(&parsed, planned);
         self.has_drawn |= parsed.is_random();
         self.has_read_values |= parsed.command.name == "hvals" && !planted("mix-the-orders-of-a-hash");
-        if parsed.writes || parsed.is_random() {
-            self.all_writes = mix64(self.all_writes ^ names.in_history);
-            if parsed.command.run.is_everywhere() {
-                self.writes_to_all_keys = mix64(self.writes_to_all_keys ^ names.in_history);
-                self.copies.lose_all();
-            }
-            for (_, hash) in &parsed.keys {
-                self.written.entry(*hash).or_insert(Writes { history: 0, first: at }).history =
-                    names.in_history;
-            }
+        if names.is_write {
+            self.note_write(&parsed, names, at);
         }
         let known = self.exact.get(&names.in_history).cloned();
         // A draw also depends on those from other keys of its partition.
@@ -170,12 +168,44 @@ impl Predictor {
         (names, known.or(on_copies.map(|result| Prediction { result, is_exact: false })))
     }
 
-    fn names_of(&self, parsed: &Parsed<'_>, planned: &Planned<'_>) -> Names {
-        let Operation { action, db, version, is_in_script, member, .. } = planned.operation;
-        let kind = [action as u8, version as u8, u8::from(is_in_script)];
-        let kind = hash64(self.seed ^ parsed.command.index() as u64, &kind);
-        let place = mix64(kind ^ u64::from(db) ^ planned.node.0.rotate_left(8));
-        let operation = planned.arguments.iter().fold(place, |hash, argument| hash64(hash, argument));
+    /// Like [`Predictor::step`], for an operation of the former run that finds its keys as it did then.
+    pub(super) fn repeat(&mut self, logged: &Logged, at: usize) {
+        if logged.names.is_write {
+            let (operation, arguments) = logged.decode();
+            let parsed = Parsed::new(operation, &arguments, self.seed);
+            self.note_write(&parsed, logged.names, at);
+            self.copies.run(&parsed, logged.participant);
+        }
+    }
+
+    /// Whether these operations of the former run, if they came next, would find their keys as they did then.
+    pub(super) fn finds_the_same<'a>(&self, mut all: impl Iterator<Item = &'a Logged>) -> bool {
+        let mut checked = SmallVec::<[u64; 16]>::new();
+        all.all(|logged| {
+            let (operation, arguments) = logged.decode();
+            let parsed = Parsed::new(operation, &arguments, self.seed);
+            let is_checked = parsed.keys.iter().all(|(_, hash)| checked.contains(hash));
+            checked.extend(parsed.keys.iter().map(|(_, hash)| *hash).take(CHECKED_KEYS_MAX - checked.len()));
+            !(parsed.reads_any_key() || parsed.is_random())
+                && (is_checked
+                    || self.in_history(&parsed, logged.names.operation).0 == logged.names.in_history
+                    || planted("keep-a-request-after-other-writes"))
+        })
+    }
+
+    fn note_write(&mut self, parsed: &Parsed<'_>, names: Names, at: usize) {
+        self.all_writes = mix64(self.all_writes ^ names.in_history);
+        if parsed.command.run.is_everywhere() {
+            self.writes_to_all_keys = mix64(self.writes_to_all_keys ^ names.in_history);
+            self.copies.lose_all();
+        }
+        for (_, hash) in &parsed.keys {
+            self.written.entry(*hash).or_insert(Writes { history: 0, first: at }).history = names.in_history;
+        }
+    }
+
+    /// [`Names::in_history`] and [`Names::reads_unwritten_keys`].
+    fn in_history(&self, parsed: &Parsed<'_>, operation: u64) -> (u64, bool) {
         let before = if parsed.reads_any_key() { self.all_writes } else { self.writes_to_all_keys };
         let histories = parsed.keys.iter().map(|(_, hash)| self.written.get(hash).map_or(0, |it| it.history));
         let mut reads_unwritten_keys = !parsed.writes && before == 0;
@@ -183,10 +213,21 @@ impl Predictor {
             reads_unwritten_keys &= history == 0;
             mix64(hash ^ if planted("predict-despite-a-write") { 0 } else { history })
         });
+        (in_history, reads_unwritten_keys)
+    }
+
+    fn names_of(&self, parsed: &Parsed<'_>, planned: &Planned<'_>) -> Names {
+        let Operation { action, db, version, is_in_script, member, .. } = planned.operation;
+        let kind = [action as u8, version as u8, u8::from(is_in_script)];
+        let kind = hash64(self.seed ^ parsed.command.index() as u64, &kind);
+        let place = mix64(kind ^ u64::from(db) ^ planned.node.0.rotate_left(8));
+        let operation = planned.arguments.iter().fold(place, |hash, argument| hash64(hash, argument));
+        let (in_history, reads_unwritten_keys) = self.in_history(parsed, operation);
         // A script can tell what it was handed by how long it takes, so it never gets the result of another user.
         let user = self.users.get(usize::from(member)).filter(|_| !planted("guess-from-another-user"));
         let caller = user.map_or(0, |user| u64::from(*user)) | u64::from(self.site.id) << u16::BITS;
-        Names { in_history, operation, command: mix64(kind ^ caller), reads_unwritten_keys }
+        let is_write = parsed.writes || parsed.is_random();
+        Names { in_history, operation, command: mix64(kind ^ caller), reads_unwritten_keys, is_write }
     }
 
     /// Guesses by the other sources, for an operation `at` this place of the log.
@@ -234,7 +275,7 @@ impl Predictor {
         let mut leads_on = || *self.tested.entry(call).or_insert(names.in_history) == names.in_history;
         match self.site.usage {
             _ if planted("guess-without-the-script") => None,
-            Usage::Compared { leading_on, other } => {
+            Usage::Compared { leading_on, other, .. } => {
                 Some(format!(":{}\r\n", if leads_on() { leading_on } else { other }).as_bytes().into())
             }
             Usage::Tested => leads_on().then(|| ANY_VALUE.into()),

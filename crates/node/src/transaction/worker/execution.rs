@@ -147,6 +147,13 @@ impl TransactionRunner<'_> {
         if self.env.routing.dropped().is_some_and(|db| member.uses_database(db)) {
             return Err(Pause::Failed(format!("-{}\r\n", commands::stores::placement::CLOSED).into_bytes()));
         }
+        if std::mem::take(&mut member.progress.is_of_former_run) {
+            if !attempt.rounds.speculation.as_mut().is_some_and(|it| it.keep(context.operation.member)) {
+                member.run_again();
+            } else if self.env.node.clock.mono() >= context.until {
+                return Err(Pause::Yield);
+            }
+        }
         if !std::mem::replace(&mut member.progress.has_begun, true) {
             attempt.rounds.timers.current =
                 member.progress.open_timers(&mut attempt.rounds, member.statements.len());
@@ -175,6 +182,9 @@ impl TransactionRunner<'_> {
                 std::mem::swap(calls, &mut self.queues.calls);
                 progress.answers.push(answer?);
                 calls.end_script();
+                let has_other_effects = std::mem::take(&mut attempt.held.has_other_effects);
+                progress.may_be_kept = member.scope == Scope::Keys
+                    && (!has_other_effects || planted("keep-a-request-with-other-effects"));
                 continue;
             }
             let argv = statement.arguments();

@@ -328,7 +328,7 @@ impl Group {
         let mut rest = self.members.split_off(at.clamp(1, self.members.len()));
         // An earlier run of this attempt may have come further.
         for member in rest.iter_mut().filter(|_| !planted("cut-off-a-request-that-has-begun")) {
-            member.progress = Progress::default();
+            (member.progress, member.calls) = (Progress::default(), None);
         }
         rest.append(&mut self.rest);
         (self.rest, self.reserved_before_rest) = (rest, None);

@@ -91,6 +91,10 @@ pub(crate) struct Member {
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) has_begun: bool,
+    /// It is one script that has ended, and has only called commands on keys.
+    pub(crate) may_be_kept: bool,
+    /// It has done so in the former run of the attempt, and the present one has not come to it.
+    pub(crate) is_of_former_run: bool,
     /// The timer of its first statement; those of the others follow.
     pub(crate) first_timer: Timer,
     has_timers: bool,
@@ -162,7 +166,7 @@ impl Member {
     /// Goes back to its start within the attempt. Its watched keys have been compared, and stay locked.
     pub(crate) fn run_again(&mut self) {
         let progress = &mut self.progress;
-        (progress.answers, progress.plan, self.calls) = Default::default();
+        (progress.answers, progress.plan, progress.may_be_kept, self.calls) = Default::default();
         if self.watches.is_empty() {
             (progress.has_begun, progress.refusal) = (false, None);
         }

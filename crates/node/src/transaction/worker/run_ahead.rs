@@ -54,6 +54,8 @@ pub(crate) struct Held {
     /// The outputs that this run has made, and those that any run has shown.
     made: usize,
     shown: usize,
+    /// The present script has done more than to call commands on keys.
+    pub(super) has_other_effects: bool,
     /// A function has run on an assumption, which it may have kept in a local variable of its library.
     pub(super) is_tainted: bool,
     /// Its interpreter, while no script of the attempt runs in it.
@@ -63,7 +65,7 @@ pub(crate) struct Held {
 impl Held {
     /// Shows an output once, and only if the run is right up to it.
     pub(super) fn output(&mut self, env: &Env, queues: &mut Queues, output: Output, is_assumed: bool) {
-        self.made += 1;
+        (self.made, self.has_other_effects) = (self.made + 1, true);
         if self.made > self.shown {
             self.output_bytes +=
                 size_of::<Output>() + if let Output::Line(_, text) = &output { text.len() } else { 0 };
@@ -191,6 +193,15 @@ impl TransactionRunner<'_> {
 
     /// All that the run has assumed was right.
     pub(super) fn release_held(&mut self, group: &mut Group) {
+        self.count_held(group);
+        let held = &mut group.attempt.held;
+        held.show(self.env, self.queues);
+        held.is_tainted = false;
+        held.interpreter.take().into_iter().for_each(|it| self.transactions.interpreters.put_back(it));
+    }
+
+    /// Adds the calls whose operations have run to those of their requests.
+    fn count_held(&self, group: &mut Group) {
         let Attempt { held, rounds, .. } = &mut group.attempt;
         let Some(speculation) = &rounds.speculation else { return };
         for HeldCall { member, command, argv, marks, has_failed } in held.calls.drain(..) {
@@ -200,22 +211,28 @@ impl TransactionRunner<'_> {
                 (member.calls.get_or_insert_default(), speculation.spent(marks).unwrap_or_default());
             count_call(self.env, calls, command, &argv, spent, if has_failed { b"-" } else { b"" });
         }
-        held.show(self.env, self.queues);
-        held.is_tainted = false;
-        held.interpreter.take().into_iter().for_each(|it| self.transactions.interpreters.put_back(it));
     }
 
-    /// Forgets all that the run has done at the coordinator.
+    /// Forgets what the run has done at the coordinator, except for the requests that the next one may keep.
     fn run_again(&mut self, group: &mut Group) -> Result<(), Pause> {
         let running = &self.env.shared.running_scripts[self.env.index];
         let mut scripts = group.members.iter_mut().filter_map(|it| it.progress.script.as_mut());
         if scripts.any(|script| script.suspended.is_killed(running)) {
             return Err(Pause::Failed(KILLED.to_vec()));
         }
+        self.count_held(group);
         let attempt = &mut group.attempt;
         let script = group.members.iter_mut().find_map(|it| it.progress.script.take());
         self.transactions.discard_run(self.env, script, &mut attempt.held);
-        group.members.iter_mut().for_each(Member::run_again);
+        for (at, member) in group.members.iter_mut().enumerate() {
+            member.progress.is_of_former_run = at < attempt.at && member.progress.may_be_kept;
+            if !member.progress.is_of_former_run {
+                member.run_again();
+            }
+        }
+        if let Some(speculation) = &mut attempt.rounds.speculation {
+            speculation.run_again(group.members.iter().map(|it| it.progress.is_of_former_run));
+        }
         attempt.rounds.run_again(attempt.clocks.is_some());
         attempt.script_clock.iter_mut().for_each(|clock| clock.run_again());
         (attempt.at, attempt.reply_bytes, attempt.published) = Default::default();

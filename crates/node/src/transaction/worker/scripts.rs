@@ -74,6 +74,8 @@ impl TransactionRunner<'_> {
         let sources =
             Sources { shared: &self.env.shared, worker: self.env.index, libraries: &libraries, scripts };
         let prepared = prepare(sources, scripted, Args::new(&argv), context.is_full)?;
+        // It may change the local variables of its library.
+        attempt.held.has_other_effects = prepared.code.is_function();
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,
@@ -366,6 +368,7 @@ impl TransactionRunner<'_> {
                 (first_mark, planner(self.env, rounds, command, Args::new(&larger.slices()), context).begin())
             }
             Page::Plain if !command.run.is_keyed() => {
+                attempt.held.has_other_effects = true;
                 let outgoing = &mut self.queues.outgoing.messages;
                 let host = NodeHost::new(&self.env.shared, context.reply_to.worker, outgoing, self.env.now);
                 let host = &mut NodeHost { script_time_us, ..host };
