@@ -87,10 +87,15 @@ impl TransactionRunner<'_> {
                 .for_each(|it| it.deadline = it.deadline + self.env.now.since(it.arrived_at));
         }
         // It starts in the turn of its arrival, unless it backs off or follows another one on its keys.
-        if group.members[0].arrived_at < self.env.turn_began {
+        let has_waited = group.members[0].arrived_at < self.env.turn_began;
+        if has_waited {
             self.charge(&group, Cause::LOCK);
         }
-        let turn = self.transactions.begin_attempt(self.env, &mut group);
+        let turn = match self.transactions.begin_attempt(self.env, &mut group) {
+            // The replies and the commit of the one before are sent first, rather than a time slice later.
+            Turn::Plan if has_waited && group.has_many_scripts() => Turn::Wait(Phase::Yielded),
+            turn => turn,
+        };
         self.drive(key, group, turn, self.env.now + SLICE);
     }
 

@@ -27,6 +27,8 @@ use stdx::{Mono, NodeId, planted};
 const MEMBERS_MAX: usize = 128;
 /// So many requests are a burst, whose pushes do not wait for the clients that earlier ones wake.
 const BURST_MIN: usize = 16;
+/// See [`Group::has_many_scripts`].
+const MANY_SCRIPTS: usize = 4;
 /// A group with this many bytes of arguments takes no more requests.
 const BYTES_MAX: usize = 1024 * 1024;
 /// Or this share of the limit of a store that it adds to: its keys cannot be evicted before it ends.
@@ -247,6 +249,11 @@ impl Group {
     /// The script that has begun and not ended.
     pub(crate) fn script(&self) -> Option<&Suspended> {
         Some(&self.members.get(self.attempt.at)?.progress.script.as_ref()?.suspended)
+    }
+
+    /// Whether it has so many scripts that they compute for a good part of a time slice.
+    pub(crate) fn has_many_scripts(&self) -> bool {
+        self.members.iter().filter(|it| it.has_scripts()).nth(MANY_SCRIPTS - 1).is_some()
     }
 
     /// Whether one script has by itself run past `busy-reply-threshold`.

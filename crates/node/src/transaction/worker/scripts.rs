@@ -16,7 +16,7 @@ use crate::transaction::round::Slot;
 use crate::transaction::speculation::Need;
 use crate::transaction::worker::early_locks::{EarlyLocks, script_time_us};
 use crate::transaction::worker::execution::{Context, Pause, planner};
-use crate::transaction::worker::group::{Attempt, Group};
+use crate::transaction::worker::group::Attempt;
 use crate::transaction::worker::member::{Member, Statement};
 use crate::transaction::worker::{TransactionRunner, Transactions};
 use crate::wire::Scope;
@@ -501,9 +501,11 @@ impl TransactionRunner<'_> {
 
     /// Lets a script that has yielded run on.
     pub(crate) fn give_time_slice(&mut self, key: SlabId, last_turn_began: Mono) {
-        let script = self.transactions.group(key).and_then(Group::script);
         // One of many short scripts. Outside a transaction those would not yield at all.
-        let is_short = script.is_some_and(|it| Duration::from_nanos(it.nanos) < SLICE_MAX);
+        let is_short = self.transactions.group(key).is_some_and(|group| match group.script() {
+            Some(script) => Duration::from_nanos(script.nanos) < SLICE_MAX,
+            None => group.members.len() > 1 && group.attempt.rounds.commands_in_parts == 0,
+        });
         let share = self.env.now.since(last_turn_began) / 2;
         let slice = if is_short { SLICE_MAX } else { share.clamp(SLICE_MIN, SLICE_MAX) };
         self.resume(key, self.env.now + slice);
