@@ -3,6 +3,17 @@
 // Its own `mi_unsafe_heap_page_is_under_utilized` passes over the pages that no thread owns, and a page that
 // was full once is usually among those.
 
+// Free blocks are often out of the cache, and each holds the address of the next. So that one is fetched ahead.
+#define _DEFAULT_SOURCE
+#include "mimalloc.h"
+#include "mimalloc/internal.h"
+
+static inline mi_block_t* prefetched(mi_block_t* block) {
+  __builtin_prefetch(block, 1);
+  return block;
+}
+#define mi_block_next(page, block) prefetched(mi_block_next(page, block))
+
 #include "static.c"
 
 // Whether more than an eighth of the page around the address is free, and this thread does not allocate from
