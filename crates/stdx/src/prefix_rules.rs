@@ -77,7 +77,10 @@ impl PrefixRules {
 
     /// The rule with the longest prefix that this name begins with.
     pub fn matching(&self, name: &[u8]) -> Option<&PrefixRule> {
-        let before = &self.0[..self.0.partition_point(|rule| rule.prefix.as_bytes() <= name)];
+        // Most rules differ from it in their first byte.
+        let is_before =
+            |prefix: &[u8]| prefix.first().cmp(&name.first()).then_with(|| prefix.cmp(name)).is_le();
+        let before = &self.0[..self.0.partition_point(|rule| is_before(rule.prefix.as_bytes()))];
         let mut near = before.iter().rev().take_while(|rule| rule.prefix.as_bytes().first() == name.first());
         near.find(|rule| name.starts_with(rule.prefix.as_bytes()))
     }
