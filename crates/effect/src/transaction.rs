@@ -49,7 +49,7 @@ impl<'a> TransactionRecord<'a> {
         };
         out.push(state);
         out.extend_from_slice(&count.to_le_bytes());
-        self.participants.iter().for_each(|partition| out.extend_from_slice(&partition.0.to_le_bytes()));
+        out.extend(self.participants.iter().flat_map(|partition| partition.0.to_le_bytes()));
         if state == PREPARED_WITH_MESSAGES {
             let len = u32::try_from(self.publication.len()).expect("messages have a lower limit");
             out.extend_from_slice(&len.to_le_bytes());
@@ -68,16 +68,13 @@ impl<'a> TransactionRecord<'a> {
             return Err(reader.corrupt("unknown state of a transaction"));
         }
         let count = u16::from_le_bytes(reader.array()?);
-        let mut participants = Vec::with_capacity(count.into());
-        for _ in 0..count {
-            participants.push(PartitionId(u16::from_le_bytes(reader.array()?)));
-        }
+        let ids = reader.take(2 * usize::from(count))?.as_chunks().0;
+        let participants = ids.iter().map(|id| PartitionId(u16::from_le_bytes(*id))).collect();
         if state == COMMITTED && !reader.is_empty() {
             return Err(reader.corrupt("bytes after a committed transaction"));
         }
         let len = if state == PREPARED_WITH_MESSAGES { u32::from_le_bytes(reader.array()?) } else { 0 };
-        let cut_short = reader.corrupt("cut short");
-        let (publication, effects) = reader.rest().split_at_checked(len as usize).ok_or(cut_short)?;
+        let (publication, effects) = (reader.take(len as usize)?, reader.rest());
         Ok(TransactionRecord { participants, prepared: (state != COMMITTED).then_some(effects), publication })
     }
 }

@@ -95,6 +95,11 @@ impl<'a> Reader<'a> {
             _ => self.varint()?,
         };
         let length = usize::try_from(length).map_err(|_| self.corrupt("length beyond memory"))?;
+        self.take(length)
+    }
+
+    #[inline(always)]
+    pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], Corrupt> {
         let (bytes, rest) = self.rest.split_at_checked(length).ok_or(self.corrupt("cut short"))?;
         self.rest = rest;
         self.offset += length;

@@ -455,7 +455,9 @@ impl Response<'_> {
 
 /// The argument that names the participants of a transaction.
 pub(crate) fn encode_partitions(partitions: impl Iterator<Item = PartitionId>) -> SmallVec<[u8; 16]> {
-    partitions.flat_map(|partition| partition.0.to_le_bytes()).collect()
+    let mut bytes = SmallVec::new();
+    partitions.for_each(|partition| bytes.extend_from_slice(&partition.0.to_le_bytes()));
+    bytes
 }
 
 pub(crate) fn decode_partitions(bytes: &[u8]) -> SmallVec<[PartitionId; 8]> {
