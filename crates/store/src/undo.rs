@@ -31,7 +31,7 @@ use stdx::Wall;
 const REMEMBERED_BYTES_MIN: usize = 128;
 /// But one is remembered for every so many entries, so that a loop over a counter does not fill the log.
 const ENTRIES_PER_REMEMBERED: usize = 8;
-/// What a partition keeps of its log for the next script.
+/// What a partition keeps of its log for the next script or transaction.
 const KEPT_BYTES_MAX: usize = 512;
 
 /// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. A new one allocates nothing.

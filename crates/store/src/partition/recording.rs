@@ -24,10 +24,13 @@ impl Partition {
     ///
     /// # Panics
     /// If the partition is recording already.
-    pub fn begin_undo(&mut self, undo: Undo) {
+    pub fn begin_undo(&mut self, mut undo: Undo) {
         self.begin_new_undo();
-        self.undo = undo;
-        self.cache_leases.begin_undo(self.undo.cache_leases.take());
+        self.cache_leases.begin_undo(undo.cache_leases.take());
+        // The partition's own log is empty too, and may have buffers.
+        if !undo.is_empty() {
+            self.undo = undo;
+        }
     }
 
     /// [`Partition::begin_undo`] with an empty log.
@@ -93,6 +96,9 @@ impl Partition {
     pub fn discard_undo(&mut self, mut undo: Undo) {
         self.keep_cache_leases(&mut undo);
         undo.clear(&mut self.garbage);
+        if !self.is_recording {
+            self.undo = undo;
+        }
     }
 
     /// Makes the log's changes of cache leases final. Needed before a rollback that is to be reversed by

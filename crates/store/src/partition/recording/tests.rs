@@ -309,3 +309,28 @@ fn defragmentation_between_changes_leaves_no_trace() {
         assert_eq!(stepwise, whole, "the shortest steps move everything once");
     }
 }
+
+#[test]
+fn only_the_buffers_of_a_short_log_are_kept_for_the_next() {
+    for is_handed_out in [false, true] {
+        let mut partition = Partition::new(1);
+        let mut kept_after = |keys: u32| {
+            partition.begin_undo(Undo::default());
+            for key in (0..keys).map(u32::to_le_bytes) {
+                apply_one(
+                    &mut partition,
+                    &Effect::SetString { db: 0, key: &key, value: b"1", expire_at: None },
+                );
+            }
+            if is_handed_out {
+                let undo = partition.end_undo();
+                partition.discard_undo(undo);
+            } else {
+                partition.keep_changes();
+            }
+            assert!(partition.undo.is_empty());
+            partition.undo.entries.capacity() > 0
+        };
+        assert_eq!([1, 0, 100, 0].map(&mut kept_after), [true, true, false, false]);
+    }
+}
