@@ -89,7 +89,8 @@ impl Move {
         let args = planner.args;
         let element = match (&decoded, planner.command.run) {
             (Some(Value::Bulk(element)), _) => Some(&element[..]),
-            (Some(Value::Integer(1)), _) => Some(args.at(3)),
+            // A guess may be a number for a list too.
+            (Some(Value::Integer(1)), _) if self.transfer.index.is_none() => Some(args.at(3)),
             // To a client that has blocked, a key of another type is one that has nothing.
             (Some(Value::Error(_)), _) if !planner.scope.is_reattempt() => {
                 return Next::Done(Answer::Known(found));

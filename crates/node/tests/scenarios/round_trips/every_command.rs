@@ -86,3 +86,32 @@ fn in_the_loop_of_a_script() {
         (!command.flags.has(Flags::NOSCRIPT)).then(|| vec![eval(&body, &[])])
     });
 }
+
+/// The guess for a tested reply goes to each part of the command, whose result may be of quite another type.
+#[test]
+fn with_any_test_of_its_reply() {
+    let mut apart = near();
+    let rows = commands::table::all().iter().filter(|it| it.run.is_keyed() && !it.flags.has(Flags::NOSCRIPT));
+    let with_more_keys = [
+        "mget @a @b @c",
+        "msetnx @a 1 @b 1",
+        "exists @a @b @c",
+        "sunionstore @a @b @c",
+        "lmpop 3 @a @b @c left",
+        "blmove @a @b left right 1",
+        "bzpopmin @a @b @c 1",
+        "xread streams @a @b $ $",
+    ];
+    for line in rows.map(|it| words_of(it, "@").join(" ")).chain(with_more_keys.map(str::to_owned)) {
+        let call = format!("redis.pcall('{}')", line.replace(' ', "','").replace('@', "k'..i..'"));
+        for test in ["== 1", "== 0", "== -7", ""] {
+            // A table hides the test.
+            let [guessed, plain] = [call.clone(), format!("({{{call}}})[1]")].map(|reply| {
+                let body =
+                    format!("local n = 0 for i = 1, 6 do if {reply} {test} then n = n + 1 end end return n");
+                apart.within(40, &[vec!["FLUSHALL".to_owned(), eval(&body, &[])]])
+            });
+            assert_eq!(guessed, plain, "{line} {test}");
+        }
+    }
+}
