@@ -116,10 +116,9 @@ fn sampled(set: SetRef<'_>, count: i64, random: &mut Random) -> Vec<Vec<u8>> {
         Sample::All => set.for_each(&mut |member| members.push(member.to_vec())),
         Sample::Few(count) => {
             let mut seen = HashSet::with_capacity(count);
-            while seen.len() < count {
-                seen.extend(set.random(random));
+            while members.len() < count {
+                members.extend(set.random(random).filter(|member| seen.insert(member.clone())));
             }
-            members.extend(seen);
         }
         Sample::Many(count) => {
             let mut chosen = places(count, set.len(), random).into_iter();

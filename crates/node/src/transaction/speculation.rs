@@ -143,6 +143,11 @@ pub(crate) struct Speculation {
     /// One of the open guesses is not [likely](Predictor::is_likely).
     has_doubts: bool,
     first_wrong: Option<usize>,
+    /// An operation that ran again after the same writes had another result, as a draw from a large set may. Further
+    /// runs could go on undoing each other.
+    is_unrepeatable: bool,
+    /// The requests before this one were right in the former run.
+    wrong_member: u16,
     /// A key that clients are blocked on, and that several requests of a run have used.
     awaited_key: Option<Conflict>,
     bytes: usize,
@@ -177,6 +182,8 @@ impl Speculation {
             has_ever_assumed: false,
             has_doubts: false,
             first_wrong: None,
+            is_unrepeatable: false,
+            wrong_member: 0,
             awaited_key: None,
             bytes: 0,
             bytes_max,
@@ -480,6 +487,8 @@ impl Speculation {
             None => true,
         };
         logged.is_wrong = !is_right;
+        self.is_unrepeatable |=
+            !is_right && logged.exact_prediction().is_some() && !planted("repeat-what-differs-each-time");
         if !is_right {
             self.first_wrong = self.first_wrong.into_iter().chain([at]).min();
         }
@@ -533,7 +542,7 @@ impl Speculation {
             });
         }
         (self.is_sending, self.has_assumptions, self.has_doubts, self.has_remote) = Default::default();
-        if self.predictor.has_mixed_orders() {
+        if self.predictor.has_mixed_orders() || self.is_unrepeatable {
             return Some(Review::Failed);
         }
         let Some(wrong) = self.first_wrong.take() else {
