@@ -384,6 +384,11 @@ impl Speculation {
         self.budget.has_open_guess()
     }
 
+    /// Whether this request has ended in the former run before any wrong guess.
+    pub(crate) fn was_right(&self, member: usize) -> bool {
+        member < usize::from(self.wrong_member) && !planted("cut-off-what-has-proved-right")
+    }
+
     pub(crate) fn has_ever_assumed(&self) -> bool {
         self.has_ever_assumed
     }
@@ -552,6 +557,7 @@ impl Speculation {
         if !self.is_whole {
             return Some(Review::Failed);
         }
+        self.wrong_member = self.log.get(wrong).map_or(0, |it| it.member);
         self.budget.run_again(wrong as u64);
         Some(Review::Wrong)
     }

@@ -209,8 +209,10 @@ impl TransactionRunner<'_> {
 
 /// Whether the requests so far have taken so much time or memory that the others are left to a later transaction.
 fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
+    let speculation = attempt.rounds.speculation.as_ref();
     attempt.reply_bytes > REPLIES_BYTES_MAX && !planted("hold-the-replies-of-all-scripts")
-        || patience::is_long(env, attempt, Effort::default()) && !attempt.rounds.has_open_guess()
+        || patience::is_long(env, attempt, Effort::default())
+            && speculation.is_none_or(|it| !it.has_open_guess() && !it.was_right(attempt.at))
 }
 
 /// Checks memory, and queues the comparison of the watched keys.
