@@ -430,9 +430,11 @@ impl Speculation {
         if self.pending == 0 {
             return;
         }
-        if !is_last && self.is_whole && !self.is_round_here {
+        if !is_last && self.is_whole {
             let is_unchanged = |participant: usize, first_write: Option<usize>| {
-                self.shares[participant].ahead.is_empty()
+                let share = &self.shares[participant];
+                (!self.is_round_here || share.is_here && !planted("copy-no-key-of-this-node"))
+                    && share.ahead.is_empty()
                     && first_write.is_none_or(|at| self.log[at].is_pending())
             };
             self.predictor.fetch_copies(self.pending == self.log.len(), is_unchanged, &mut out);
