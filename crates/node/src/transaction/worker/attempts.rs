@@ -245,16 +245,25 @@ impl TransactionRunner<'_> {
         Turn::Decided(group.attempt.coordinator.planned(rounds, is_complete, self.env.routing.me))
     }
 
-    /// Has the sender route its request again, and the later ones of its client. A group is first split until that is alone.
+    /// Has the senders route the requests that they have given up again, and the later ones of their clients.
     #[cold]
     fn return_forwarded(&mut self, group: &mut Group) -> Turn {
-        let Some(reply_to) = group.client() else { return Turn::Retry(Refused::Unavailable) };
         self.abort(group, Kind::Abort);
-        self.peers.return_from_transaction(self.env, self.queues, reply_to);
-        for later in group.rest.extract_if(.., |it| it.has_client_of(&group.members[0])) {
-            self.peers.return_from_transaction(self.env, self.queues, later.reply_to);
+        group.members.iter_mut().for_each(|member| member.calls = None);
+        while let Some(at) = group.members.iter().position(|it| is_given_up(it, self.env)) {
+            if group.members[..at].iter().any(|it| it.has_client_of(&group.members[at])) {
+                group.cut(at);
+                break;
+            }
+            let first = group.members.remove(at);
+            self.peers.return_from_transaction(self.env, self.queues, first.reply_to);
+            for members in [&mut group.members, &mut group.rest] {
+                for later in members.extract_if(.., |it| it.has_client_of(&first)) {
+                    self.peers.return_from_transaction(self.env, self.queues, later.reply_to);
+                }
+            }
         }
-        Turn::Ended
+        if group.members.is_empty() { Turn::Ended } else { self.transactions.begin_attempt(self.env, group) }
     }
 
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
@@ -417,6 +426,13 @@ impl TransactionRunner<'_> {
             let is_first = refused == Refused::Mispredicted && group.speculating == Speculating::Freely;
             group.speculating = if is_first { Speculating::Safely } else { Speculating::No };
         }
+        if matches!(refused, Refused::Conflict(_) | Refused::Late(..))
+            && !planted("spend-the-deadline-in-line")
+        {
+            // Deadlines are for faults, not for the wait in line.
+            group.members.iter_mut().for_each(|it| it.deadline = it.deadline.max(self.env.deadline()));
+        }
+        let is_by_participant = group.attempt.coordinator.refused_by.is_some();
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {
                 for member in group.members.drain(..) {
@@ -440,6 +456,12 @@ impl TransactionRunner<'_> {
                 group.needs_locks = true;
             }
             Refused::BehindBlocked(member, lock) => group.cut_behind_blocked(usize::from(member), lock),
+            // Its parts would take turns at the same locks.
+            Refused::Unavailable
+                if is_by_participant && group.client().is_none() && group.note_unavailable(self.env) =>
+            {
+                return Turn::Wait(Phase::BackingOff);
+            }
             _ if group.client().is_none() && group.halve_pipeline(is_long) => {}
             _ if group.client().is_none() => {
                 for part in group.split(is_long) {

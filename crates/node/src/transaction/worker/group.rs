@@ -14,6 +14,7 @@ use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::worker::early_locks::EarlyLocks;
 use crate::transaction::worker::member::{Member, Progress};
+use crate::transaction::worker::patience;
 use crate::transaction::worker::run_ahead::Held;
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
@@ -21,7 +22,7 @@ use crate::wire::publications::PublicationId;
 use crate::worker::env::Env;
 use smallvec::SmallVec;
 use std::time::Duration;
-use stdx::{Mono, NodeId, planted};
+use stdx::{MapVersion, Mono, NodeId, planted};
 
 /// Most requests of a group.
 const MEMBERS_MAX: usize = 128;
@@ -162,6 +163,8 @@ pub(crate) struct Group {
     pub(crate) is_rest: bool,
     /// Its request has shared a transaction that was held up.
     is_split_off: bool,
+    /// Under which map, and since when, it has found a participant unavailable.
+    unavailable: Option<(MapVersion, Mono)>,
     pub(crate) writes: bool,
     bytes: usize,
     bytes_max: usize,
@@ -196,6 +199,7 @@ impl Group {
             started_at: None,
             is_rest: false,
             is_split_off: false,
+            unavailable: None,
         }
     }
 
@@ -276,6 +280,15 @@ impl Group {
             && self.rest.is_empty()
             && !self.has_pipeline()
             && has_learnt_nothing
+    }
+
+    /// Notes that a participant is unavailable. Returns whether that may be over in a moment, as after a handover.
+    pub(crate) fn note_unavailable(&mut self, env: &Env) -> bool {
+        let version = env.routing.map.version;
+        let since = self.unavailable.filter(|(then, _)| *then == version).map_or(env.now, |(_, since)| since);
+        self.unavailable = Some((version, since));
+        env.now < self.members[0].deadline.min(since + patience::shared(env))
+            && !planted("split-at-each-handover")
     }
 
     /// Whether a client has several requests in it, which must stay in order.
@@ -389,6 +402,7 @@ impl Group {
                         needs_locks: true,
                         counted_at: self.counted_at.clone(),
                         is_split_off: true,
+                        unavailable: self.unavailable,
                         ..Group::new(member, self.age_us)
                     });
                 }
