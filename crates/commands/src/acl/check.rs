@@ -231,6 +231,9 @@ impl Denial {
     /// The error for a command that was denied inside a script.
     pub fn error_in_script(&self, user: &User) -> String {
         let text = self.error(user);
+        if self.is_found_late() {
+            return text;
+        }
         format!("ERR ACL failure in script: {}", text.strip_prefix("NOPERM ").unwrap_or(&text))
     }
 

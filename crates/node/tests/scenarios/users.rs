@@ -302,4 +302,6 @@ fn a_denied_pattern_of_sort_fails_alone_in_its_multi() {
         "EXEC",
         "[-ERR GET option of SORT denied due to insufficient ACL permissions. (1)]",
     );
+    let denied = "-ERR GET option of SORT denied due to insufficient ACL permissions.";
+    cluster.check(client, "EVAL return(redis.pcall('SORT',KEYS[1],'GET','*')) 1 k1", denied);
 }
