@@ -73,6 +73,10 @@ impl TransactionRunner<'_> {
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.joinable.close(key, &group);
+        if group.should_regroup_under(self.env.routing.map.version) {
+            self.regroup(&mut group);
+            return self.transactions.remove_group(key, &mut group);
+        }
         if group.is_rest && group.started_at.is_none() {
             // The scripts before them may have taken any time.
             let scripts = group.members.iter_mut().filter(|it| it.is_script());
@@ -434,12 +438,7 @@ impl TransactionRunner<'_> {
         }
         let is_by_participant = group.attempt.coordinator.refused_by.is_some();
         match refused {
-            Refused::Conflict(_) if group.should_regroup() => {
-                for member in group.members.drain(..) {
-                    self.transactions.enqueue(self.env, Member { arrived_at: self.env.now, ..member }, true);
-                }
-                return Turn::Ended;
-            }
+            Refused::Conflict(_) if group.should_regroup() => return self.regroup(group),
             // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
             Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
                 group.note_conflict(conflict);
@@ -482,6 +481,14 @@ impl TransactionRunner<'_> {
             _ => return self.back_off_or_fail(group, refused, has_run_long),
         }
         self.transactions.begin_attempt(self.env, group)
+    }
+
+    /// Has the requests of a group that was split off join others again.
+    fn regroup(&mut self, group: &mut Group) -> Turn {
+        for member in group.members.drain(..) {
+            self.transactions.enqueue(self.env, Member { arrived_at: self.env.now, ..member }, true);
+        }
+        Turn::Ended
     }
 
     /// For the requests of one client, after a refusal that an immediate attempt would meet again.
@@ -544,6 +551,7 @@ impl Transactions {
             clients: group.members.iter().map(|member| member.reply_to).collect(),
             began_at: env.now,
             coordinator: Coordinator::new(is_unlocked, group.members[0].orders_events && group.writes),
+            map_version: env.routing.map.version,
             stores_version: env.routing.map.stores().version(),
             began_us: env.node.clock.wall_us(),
             heartbeat_at: next_heartbeat(env),

@@ -71,7 +71,8 @@ pub(crate) struct Attempt {
     pub(crate) began_at: Mono,
     /// `began_at` in microseconds of the wall clock.
     pub(crate) began_us: u64,
-    /// The version of the stores when it began.
+    /// The versions of the map and the stores when it began.
+    pub(crate) map_version: MapVersion,
     pub(crate) stores_version: u64,
     /// When its next heartbeat is due, and what it had taken at the last one.
     pub(crate) heartbeat_at: Mono,
@@ -274,12 +275,20 @@ impl Group {
     /// Whether, after another conflict, it does better in a group again. A request that is held up has only one.
     pub(crate) fn should_regroup(&self) -> bool {
         let has_learnt_nothing = self.late.locks.is_empty() && self.speculating == Speculating::Freely;
-        self.is_split_off
-            && self.has_conflicted()
-            && self.writes
-            && self.rest.is_empty()
-            && !self.has_pipeline()
-            && has_learnt_nothing
+        self.may_regroup() && self.has_conflicted() && has_learnt_nothing
+    }
+
+    /// Whether the map has changed since its last attempt. An outage leaves thousands of requests by themselves, which
+    /// would take turns at the locks after the failover.
+    pub(crate) fn should_regroup_under(&self, map_version: MapVersion) -> bool {
+        self.started_at.is_some()
+            && self.attempt.map_version != map_version
+            && self.may_regroup()
+            && !planted("stay-apart-after-a-failover")
+    }
+
+    fn may_regroup(&self) -> bool {
+        self.is_split_off && self.writes && self.rest.is_empty() && !self.has_pipeline()
     }
 
     /// Notes that a participant is unavailable. Returns whether that may be over in a moment, as after a handover.

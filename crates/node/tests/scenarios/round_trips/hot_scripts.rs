@@ -103,3 +103,17 @@ fn the_line_after_a_pause_gives_no_error_at_a_handover_and_ends() {
         }
     });
 }
+
+#[test]
+fn after_a_failover_they_share_transactions_at_once() {
+    guards_against(&["stay-apart-after-a-failover"], || {
+        let mut load = Load::new(Setup { forward_timeout: Duration::from_secs(5), ..Setup::default() });
+        load.rounds_of(600);
+        let (now, cluster) = (load.cluster.now(), &mut load.cluster);
+        cluster.nodes[2].paused = true;
+        (0..2).for_each(|other| cluster.net.sever(other, 2, now, &mut cluster.random));
+        cluster.fail_over(2);
+        let rounds = load.rounds_of(2 * CLIENTS as u64);
+        assert!(rounds <= 200, "{rounds} rounds");
+    });
+}
