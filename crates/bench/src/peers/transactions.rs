@@ -27,23 +27,23 @@ const KEYS: &str = "100000";
 /// Requests in one turn.
 const REQUESTS: u64 = 20_000;
 const PIPELINED_SETS: u64 = 200_000;
+/// For the cost of each workload, as a multiple of Valkey's.
+const TARGET: f64 = 2.0;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A space-separated command sequence, and the target for its cost as a multiple of Valkey's.
+/// A space-separated command sequence.
 ///
 /// The hot keys `$second` and `$third` have those nodes as primaries, and clients connect to the first. With
 /// fixed names the results would depend on the random ids of the nodes.
 struct Workload {
     name: &'static str,
     commands: &'static [&'static str],
-    target: f64,
 }
 
 const WORKLOADS: &[Workload] = &[
     Workload {
         name: "MULTI with two counters",
         commands: &["MULTI", "INCR a:__rand_int__", "INCR b:__rand_int__", "EXEC"],
-        target: 3.0,
     },
     Workload {
         name: "MULTI with hot keys",
@@ -55,26 +55,22 @@ const WORKLOADS: &[Workload] = &[
             "LTRIM $third 0 999",
             "EXEC",
         ],
-        target: 4.0,
     },
     Workload {
         name: "script with two declared keys",
         commands: &[
             "EVAL redis.call('decr',KEYS[1]);return(redis.call('incr',KEYS[2])) 2 a:__rand_int__ b:__rand_int__",
         ],
-        target: 4.0,
     },
     Workload {
         name: "script with a hot and an undeclared key",
         commands: &[
             "EVAL redis.call('incr',KEYS[1]);return(redis.call('incr','job:'..ARGV[1])) 1 $second __rand_int__",
         ],
-        target: 4.0,
     },
     Workload {
         name: "LPUSH, LMOVE, RPOP",
         commands: &["LPUSH $second __rand_int__", "LMOVE $second $third RIGHT LEFT", "RPOP $third"],
-        target: 5.0,
     },
 ];
 
@@ -108,9 +104,9 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         let costs: Vec<f64> = turns.into_iter().map(midmean).collect();
         let ratio = costs[OURS] / costs[BASELINE];
         let mut ratio_cell = format!("{ratio:.1}x");
-        Bound::AtMost(workload.target).mark(ratio, &mut ratio_cell);
+        Bound::AtMost(TARGET).mark(ratio, &mut ratio_cell);
         let cells = costs.iter().map(|us| format!("{us:.1}"));
-        grid.push(workload.name, cells.chain([ratio_cell, format!("{}x", workload.target)]));
+        grid.push(workload.name, cells.chain([ratio_cell, format!("{TARGET}x")]));
     }
     results.grids.push(grid);
     results.grids.push(compare_orders(settings, &program, ours.address)?);

@@ -21,7 +21,7 @@ const FILL_PIPELINE: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Valkey's CPU time over ours.
 const TARGET: f64 = 2.0;
-const SCRIPT_TARGET: f64 = 1.2;
+const SCRIPT_TARGET: f64 = 1.3;
 
 /// `EVALSHA` names them by their SHA-1.
 const SCRIPTS: [&str; 4] = [
