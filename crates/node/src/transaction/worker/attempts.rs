@@ -433,8 +433,7 @@ impl TransactionRunner<'_> {
         if matches!(refused, Refused::Conflict(_) | Refused::Late(..))
             && !planted("spend-the-deadline-in-line")
         {
-            // Deadlines are for faults, not for the wait in line.
-            group.members.iter_mut().for_each(|it| it.deadline = it.deadline.max(self.env.deadline()));
+            group.renew_deadlines(self.env);
         }
         let is_by_participant = group.attempt.coordinator.refused_by.is_some();
         match refused {
@@ -470,9 +469,7 @@ impl TransactionRunner<'_> {
                 return Turn::Ended;
             }
             _ if is_suspect => {}
-            Refused::TimedOut(Blocker::Advancing) => {
-                group.members.iter_mut().for_each(|member| member.deadline = self.env.deadline());
-            }
+            Refused::TimedOut(Blocker::Advancing) => group.renew_deadlines(self.env),
             Refused::NeedsParts => {
                 group.needs_parts = true;
                 group.cut(1);

@@ -291,6 +291,11 @@ impl Group {
         self.is_split_off && self.writes && self.rest.is_empty() && !self.has_pipeline()
     }
 
+    /// It has waited in line, and deadlines are for faults.
+    pub(crate) fn renew_deadlines(&mut self, env: &Env) {
+        self.members.iter_mut().for_each(|it| it.deadline = it.deadline.max(env.deadline()));
+    }
+
     /// Notes that a participant is unavailable. Returns whether that may be over in a moment, as after a handover.
     pub(crate) fn note_unavailable(&mut self, env: &Env) -> bool {
         let version = env.routing.map.version;
