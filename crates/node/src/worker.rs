@@ -312,9 +312,10 @@ impl Worker {
         self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
 
-    /// Whether work is left over, so that the next turn must start immediately.
+    /// Whether work is left over, so that the next turn must start immediately. A script's time slice comes after the
+    /// turn's output has been sent, and may leave more.
     pub fn has_unfinished(&self) -> bool {
-        !self.queues.unfinished.is_empty() || self.has_background_scripts()
+        !self.queues.unfinished.is_empty() || !self.queues.flush.is_empty() || self.has_background_scripts()
     }
 
     /// Timers: retries, timeouts, expiry, attaching of replicas.

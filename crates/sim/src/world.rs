@@ -280,6 +280,7 @@ impl World {
             wanted = worker.wanted_links();
         }
         worker.run_background_script();
+        let (sent, replied) = take_output(worker);
         // A server never waits with work left. Plain runs do, which delays pieces and long pipelines.
         let goes_on = if self.setup.documents.is_some() {
             worker.has_unfinished()
@@ -287,7 +288,6 @@ impl World {
             worker.has_background_scripts()
         };
         let next = if goes_on { local } else { worker.next_tick() };
-        let (sent, replied) = take_output(worker);
         let next = machine.when(next, self.now);
         let process = machine.process.as_mut().expect("it has just had a turn");
         let planned = &mut process.turns[place.worker];

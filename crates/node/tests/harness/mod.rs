@@ -307,8 +307,10 @@ impl Cluster {
             running.tick();
         }
         running.run_background_script();
-        let mut flushes = Vec::new();
+        let (stays_awake, mut flushes) = (running.has_unfinished(), Vec::new());
         running.take_flush(&mut flushes);
+        // A server sends before the script's time slice, and only in its next turn what that has added.
+        assert!(stays_awake || flushes.is_empty(), "the worker would sleep on its output");
         for flush in flushes {
             match flush {
                 node::Flush::Link(key) => {
