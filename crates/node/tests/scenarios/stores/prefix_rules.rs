@@ -39,6 +39,18 @@ fn a_cluster_client_reaches_every_key_at_the_node_of_its_slot() {
 }
 
 #[test]
+fn a_walk_over_the_slots_finds_a_key_in_that_of_its_rule() {
+    let (mut cluster, clients) = cluster_with_clients(Setup::default());
+    cluster.check(clients[0], "SET bull:mail:1 v", "OK");
+    let slot = stdx::crc16::slot_of(b"bull:mail").0;
+    let lines = format!(
+        "CLUSTER COUNTKEYSINSLOT {slot} -> (1)\n CLUSTER GETKEYSINSLOT {slot} 9 -> [\"bull:mail:1\"]"
+    );
+    let primary = cluster.primary_of("bull:mail:1");
+    converse(&mut cluster, clients[primary], &lines);
+}
+
+#[test]
 fn a_rule_changes_only_while_no_key_has_its_prefix() {
     guards_against(&["change-a-prefix-rule-despite-its-keys"], || {
         let (mut cluster, [a, b, _]) = cluster_with_clients(Setup::default());
