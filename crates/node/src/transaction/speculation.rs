@@ -14,6 +14,7 @@
 //! only how many rounds that takes, and the [`budget`] how much work it may waste. Neither reads a clock.
 
 mod budget;
+mod chains;
 mod copies;
 mod log;
 mod predictor;
@@ -21,6 +22,7 @@ mod runs;
 
 pub(crate) use self::budget::Budget;
 
+use self::chains::Chains;
 use self::log::{Logged, Outcome, Share};
 use self::predictor::{Prediction, Predictor};
 use super::Operation;
@@ -72,6 +74,8 @@ pub(crate) enum Need {
 pub(crate) enum Review {
     /// Further rounds have to follow.
     Incomplete,
+    /// This node has answered. What the operations from this mark on await of others has yet to be assumed or awaited.
+    Partial(usize),
     /// All assumptions so far were right.
     Right,
     /// One was wrong: [`Speculation::run_again`] has to follow.
@@ -136,8 +140,9 @@ pub(crate) struct Speculation {
     pending_bytes: usize,
     /// Rounds are under way until no operation is pending.
     is_sending: bool,
-    /// The next round, or the one under way, is for this node alone. It leaves the assumptions about others open.
-    is_round_here: bool,
+    /// The next round, or the one under way, is for this node alone, and for the operations from this mark on. It leaves
+    /// the assumptions about others open.
+    round_here: Option<usize>,
     has_assumptions: bool,
     has_ever_assumed: bool,
     /// One of the open guesses is not [likely](Predictor::is_likely).
@@ -159,6 +164,7 @@ pub(crate) struct Speculation {
     can_expect: bool,
     takes_risks: bool,
     budget: Budget,
+    chains: Chains,
     predictor: Predictor,
 }
 
@@ -177,7 +183,7 @@ impl Speculation {
             has_remote: false,
             pending_bytes: 0,
             is_sending: false,
-            is_round_here: false,
+            round_here: None,
             has_assumptions: false,
             has_ever_assumed: false,
             has_doubts: false,
@@ -192,6 +198,7 @@ impl Speculation {
             can_expect: can_expect && takes_risks,
             takes_risks,
             budget,
+            chains: Chains::default(),
             predictor: Predictor::new(hash_seed, wall, users),
         }
     }
@@ -330,13 +337,15 @@ impl Speculation {
         }
         // A round within this node costs less than a wrong guess.
         let mut awaited = self.log[mark..].iter().filter(|it| it.slot.is_some() && it.is_pending());
-        if self.has_remote && awaited.all(|it| self.shares[it.participant].is_here) {
-            self.is_round_here = true;
+        let may_guess_here = planted("guess-here-beside-another-node") && awaited.clone().count() > 1;
+        if self.has_remote && awaited.any(|it| self.shares[it.participant].is_here) && !may_guess_here {
+            self.round_here = Some(mark);
             return None;
         }
         if !(self.has_remote
             && (self.is_whole || self.budget.has_been_right_for_long())
             && self.budget.may_guess())
+            || self.log[mark..].iter().any(|it| !is_certain(it) && self.chains.waits(it.names))
         {
             return None;
         }
@@ -418,7 +427,7 @@ impl Speculation {
 
     /// Whether a participant has to begin the next round with an undo.
     pub(super) fn take_undo(&mut self, participant: usize) -> bool {
-        let share = self.shares.get_mut(participant).filter(|it| it.is_here || !self.is_round_here);
+        let share = self.shares.get_mut(participant).filter(|it| it.is_here || self.round_here.is_none());
         let needs_undo = share.is_some_and(|share| std::mem::take(&mut share.needs_undo));
         self.is_sending |= needs_undo;
         needs_undo
@@ -430,20 +439,18 @@ impl Speculation {
         if self.pending == 0 {
             return;
         }
-        if !is_last && self.is_whole {
+        let is_round_here = self.round_here.is_some();
+        if !is_last && self.is_whole && !is_round_here {
             let is_unchanged = |participant: usize, first_write: Option<usize>| {
-                let share = &self.shares[participant];
-                (!self.is_round_here || share.is_here && !planted("copy-no-key-of-this-node"))
-                    && share.ahead.is_empty()
+                self.shares[participant].ahead.is_empty()
                     && first_write.is_none_or(|at| self.log[at].is_pending())
             };
             self.predictor.fetch_copies(self.pending == self.log.len(), is_unchanged, &mut out);
         }
         self.is_sending = true;
         let mut bytes = 0;
-        let first = if self.is_round_here { self.executed_here } else { self.executed };
-        let is_due =
-            |it: &Logged| it.is_pending() && (!self.is_round_here || self.shares[it.participant].is_here);
+        let first = if is_round_here { self.executed_here } else { self.executed };
+        let is_due = |it: &Logged| it.is_pending() && (!is_round_here || self.shares[it.participant].is_here);
         for (at, logged) in
             (first..).zip(&self.log[first..]).filter(|(_, it)| is_due(it)).take(ROUND_OPERATIONS_MAX)
         {
@@ -526,19 +533,19 @@ impl Speculation {
         self.awaited_key.filter(|lock| self.predictor.has_written(lock.key))
     }
 
-    /// Judges the run after a round; `None` if that has settled nothing.
+    /// Judges the run after a round; `None` if that had none of its operations.
     pub(crate) fn review(&mut self) -> Option<Review> {
         if !self.is_sending {
             return None;
         }
         let is_done_here = |it: &&Logged| !it.is_pending() || !self.shares[it.participant].is_here;
         self.executed_here += self.log[self.executed_here..].iter().take_while(is_done_here).count();
-        if std::mem::take(&mut self.is_round_here)
+        if let Some(mark) = self.round_here.take()
             && self.executed_here == self.log.len()
             && self.first_wrong.is_none()
         {
             self.is_sending = false;
-            return None;
+            return Some(Review::Partial(mark));
         }
         self.executed += self.log[self.executed..].iter().take_while(|it| !it.is_pending()).count();
         if self.has_pending() {
@@ -560,6 +567,7 @@ impl Speculation {
             return Some(Review::Failed);
         }
         self.wrong_member = self.log.get(wrong).map_or(0, |it| it.member);
+        self.chains.note_wrong(self.log.get(..=wrong).unwrap_or_default());
         self.budget.run_again(wrong as u64);
         Some(Review::Wrong)
     }

@@ -50,7 +50,7 @@ pub(super) struct Names {
     /// With the writes that its keys have had.
     in_history: u64,
     operation: u64,
-    command: u64,
+    pub(super) command: u64,
     /// It only reads, and the run has not written to its keys.
     reads_unwritten_keys: bool,
     /// It writes or draws, and so changes what later operations find.

@@ -182,6 +182,9 @@ impl TransactionRunner<'_> {
         match group.attempt.rounds.speculation.as_mut().and_then(|it| it.review()) {
             None => Ok(()),
             Some(Review::Incomplete) => Err(Pause::Round),
+            Some(Review::Partial(mark)) => {
+                group.attempt.rounds.assume(mark, Need::Result).map(drop).ok_or(Pause::Round)
+            }
             Some(Review::Failed) => Err(Pause::Refused(Refused::Mispredicted)),
             Some(Review::Wrong) => self.run_again(group),
             Some(Review::Right) => {
