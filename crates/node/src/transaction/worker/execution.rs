@@ -9,7 +9,7 @@ use crate::transaction::worker::TransactionRunner;
 use crate::transaction::worker::early_locks::{EarlyLocks, lock_early};
 use crate::transaction::worker::group::{Attempt, Effort, Group};
 use crate::transaction::worker::keyless::{lock_named_keys, plan_without_keys};
-use crate::transaction::worker::member::{Member, Statement};
+use crate::transaction::worker::member::{Member, Progress, Statement};
 use crate::transaction::worker::patience;
 use crate::transaction::worker::run_ahead::run_ahead;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
@@ -113,6 +113,7 @@ impl TransactionRunner<'_> {
             let repeats = later.iter().take_while(|next| may_lead && next.repeats(member)).count();
             self.plan_member(
                 member,
+                later,
                 attempt,
                 Context { repeats, ..context_of(member, attempt.at, mode, began, until) },
             )?;
@@ -141,6 +142,7 @@ impl TransactionRunner<'_> {
     fn plan_member(
         &mut self,
         member: &mut Member,
+        later: &mut [Member],
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
@@ -158,6 +160,15 @@ impl TransactionRunner<'_> {
             attempt.rounds.timers.current =
                 member.progress.open_timers(&mut attempt.rounds, member.statements.len());
             begin_member(self.env, member, &mut attempt.rounds, context)?;
+            let Progress { comparisons, refusal, .. } = &member.progress;
+            if !member.watches.is_empty() && comparisons.is_empty() && refusal.is_none() {
+                // One round serves the later requests too.
+                let later = later.iter_mut().filter(|_| !planted("compare-watches-one-by-one"));
+                for member in std::iter::once(member).chain(later) {
+                    compare_watched(self.env, member, &mut attempt.rounds, context.operation);
+                }
+                return Err(Pause::Round);
+            }
         }
         let progress = &mut member.progress;
         if progress.comparisons.drain(..).any(|slot| attempt.rounds.take(slot).is_empty()) {
@@ -215,7 +226,7 @@ fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
             && speculation.is_none_or(|it| !it.has_open_guess() && !it.was_right(attempt.at))
 }
 
-/// Checks memory, and queues the comparison of the watched keys.
+/// Refuses a request for which there is no memory, and locks the keys of one that pauses.
 fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
     let mut statements = member.statements.iter().take_while(|_| env.memory.store_limits.exist());
     let error = match member.needs_room() && member.is_full {
@@ -234,6 +245,7 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
             return Err(Pause::Failed(Vec::new()));
         }
         let prefix = if member.scope == Scope::Multi { EXEC_REFUSED } else { "" };
+        member.progress.comparisons.clear();
         let refusal = member.progress.refusal.insert(Vec::new());
         Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
         return Ok(());
@@ -242,18 +254,19 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
     if member.has_pauses {
         lock_named_keys(env, member, rounds, context.operation, Mode::Exclusive);
     }
-    if member.watches.is_empty() {
-        return Ok(());
-    }
+    Ok(())
+}
+
+/// Queues the comparison of the watched keys, with what `base` says of a request.
+fn compare_watched(env: &Env, member: &mut Member, rounds: &mut Rounds, base: Operation) {
     let mode = Mode::exclusive_if(member.writes());
     for watched in &member.watches {
         let partition = env.routing.layout().partition_of(watched.db, &watched.key);
         let participant = rounds.include(&env.routing, partition);
-        let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
+        let operation = Operation { action: Action::Watch, db: watched.db, mode, ..base };
         let argv = [&encode_token(&watched.token)[..], &watched.key];
         member.progress.comparisons.push(rounds.push(participant, operation, &argv));
     }
-    Err(Pause::Round)
 }
 
 /// Continues a command, which may now run here on copies of its keys.

@@ -24,8 +24,10 @@ use protocol::{Reply, Version};
 use scripting::Libraries;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use stdx::Mono;
-use stdx::NodeId;
+use stdx::{Mono, NodeId, planted};
+
+/// A request that watches more keys joins no others: each is compared with all their keys.
+const SHARED_WATCHES_MAX: usize = 16;
 
 /// One command of a request.
 pub(crate) struct Statement {
@@ -246,13 +248,27 @@ impl Member {
         self.watches.is_empty() && !self.has_pauses && !self.writes() && self.statements.iter().all(is_cheap)
     }
 
-    /// Whether it may share a transaction with other requests. A WATCH would miss their changes.
+    /// Whether it may share a transaction with other requests.
     pub(crate) fn may_share(&self) -> bool {
         let locks_all = |it: &Statement| it.command.run.is_everywhere() || it.command.is(ConnectionOp::Sync);
-        self.watches.is_empty()
-            && !self.has_pauses
-            && !self.goes_first()
-            && !self.statements.iter().any(locks_all)
+        !self.has_pauses && !self.goes_first() && !self.statements.iter().any(locks_all)
+    }
+
+    /// Whether it may follow this request in a transaction. That compares all watched keys at its start, so it would miss
+    /// their changes by an earlier request. Nor could it run scripts again after a wrong guess.
+    pub(crate) fn may_follow(&self, earlier: &Member) -> bool {
+        if self.watches.is_empty() {
+            return earlier.watches.is_empty() || !self.has_scripts();
+        }
+        let may_change = |it: &Statement| {
+            let argv = it.arguments();
+            let mut keys = it.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
+            it.command.run.is_everywhere() || keys.any(|key| self.watches.iter().any(|it| it.key == *key))
+        };
+        self.watches.len() <= SHARED_WATCHES_MAX
+            && !(self.has_scripts() || earlier.has_scripts())
+            && (!earlier.statements.iter().any(may_change)
+                || planted("miss-a-change-in-the-same-transaction"))
     }
 
     /// Whether it is the attempt of a client that may have been woken. Other requests may wait for that, so

@@ -128,10 +128,10 @@ impl Transactions {
             keys.iter().filter_map(|key| self.by_key.get(key).copied()).collect();
         others.sort_unstable_by_key(|key| self.group(*key).map(|group| group.number));
         others.dedup();
-        let shared = others
-            .iter()
-            .copied()
-            .rfind(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
+        let takes_it =
+            |it: &Group| it.is_open() && it.members.iter().all(|earlier| member.may_follow(earlier));
+        let shared =
+            others.iter().copied().rfind(|key| member.may_share() && self.group(*key).is_some_and(takes_it));
         let joined = self.group_to_join(&member);
         let key = match joined.or(shared).and_then(|key| Some((key, self.group_mut(key)?))) {
             Some((key, group)) => {
@@ -196,10 +196,10 @@ impl Transactions {
             {
                 let Some(successor) = self.group_mut(key) else { continue };
                 successor.predecessors -= 1;
-                // Requests that cannot share a transaction form long chains.
-                overdue.extend(
-                    (successor.predecessors == 0 && !successor.members[0].may_share()).then_some(key),
-                );
+                // Requests that cannot share a transaction, or watch the same key, form long chains.
+                let first = &successor.members[0];
+                let is_link = !first.may_share() || !first.watches.is_empty();
+                overdue.extend((successor.predecessors == 0 && is_link).then_some(key));
                 self.ready.push_back(key);
             }
         }

@@ -1,9 +1,11 @@
 //! Requests on the same keys queue up: they neither fail nor keep starting again.
 
+use super::Apart;
 use super::pipelines::{near, send};
 use crate::harness::client::text;
 use crate::harness::{Cluster, Setup, fails_with};
 use std::time::Duration;
+use stdx::planted::guards_against;
 
 /// The restarts of 600 MSETs of 20 keys out of 500, on processors that get a turn every few milliseconds.
 fn restarts_of_msets(setup: Setup, client_nodes: usize) -> u64 {
@@ -75,4 +77,47 @@ fn a_node_whose_clock_is_ahead_gets_its_share_of_commits() {
     };
     test();
     assert!(fails_with("age-by-the-wall-clock", test));
+}
+
+/// Clients that each watch a key, and then send a MULTI at the same time. Returns the round trips and the replies.
+fn watch_together(watched: fn(usize) -> String, commands: fn(usize) -> [String; 3]) -> (u32, Vec<String>) {
+    let Apart { mut cluster, round_trip } =
+        Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(5));
+    let clients = Vec::from_iter((0..40).map(|_| cluster.connect(0)));
+    for (number, client) in clients.iter().enumerate() {
+        cluster.check(*client, &format!("WATCH {}", watched(number)), "OK");
+        cluster.check(*client, "MULTI", "OK");
+        commands(number).iter().for_each(|line| cluster.check(*client, line, "QUEUED"));
+    }
+    let other = cluster.connect(1);
+    cluster.check(other, "SET own7 changed", "OK");
+    let began = cluster.now();
+    clients.iter().for_each(|client| cluster.send(*client, "EXEC"));
+    let replies = clients.into_iter().map(|client| text(&cluster.wait(client))).collect();
+    (cluster.now().since(began).div_duration_f64(round_trip) as u32, replies)
+}
+
+/// As RQ's workers finish their jobs.
+#[test]
+fn clients_that_watch_keys_of_their_own_share_a_transaction_on_hot_keys() {
+    guards_against(&["compare-watches-one-by-one"], || {
+        let commands = |number| ["INCR a".to_owned(), "INCR b".to_owned(), format!("SET own{number} 1")];
+        let (round_trips, replies) = watch_together(|number| format!("own{number}"), commands);
+        assert!(round_trips <= 6, "{round_trips} round trips");
+        let aborted = Vec::from_iter((0..replies.len()).filter(|at| replies[*at] == "nil"));
+        assert_eq!(aborted, [7]);
+        assert!(replies.contains(&"[(39) (39) OK]".to_owned()), "{replies:?}");
+    });
+}
+
+#[test]
+fn a_watch_sees_the_writes_of_requests_that_arrive_with_it() {
+    guards_against(&["miss-a-change-in-the-same-transaction"], || {
+        let commands =
+            |number| ["INCR a".to_owned(), "INCR b".to_owned(), format!("INCR pair{}", number / 2)];
+        let (_, replies) = watch_together(|number| format!("pair{}", number / 2), commands);
+        for pair in replies.chunks(2) {
+            assert_eq!(pair.iter().filter(|reply| *reply == "nil").count(), 1, "{pair:?}");
+        }
+    });
 }
