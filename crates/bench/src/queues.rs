@@ -1,7 +1,9 @@
 //! `compare queues`: jobs per second of four frameworks on three nodes 1 ms apart, beside a Valkey as far away.
 //!
 //! Each `*_rate` script of `tests/frameworks` enqueues empty jobs one by one, then works them off. The nodes
-//! have their defaults, so every write waits for a replica; Valkey has none. Servers take turns.
+//! have their defaults, so every write waits for a replica; Valkey has none. A write through another node thus takes two
+//! round trips, and a second path to Valkey, twice as long, shows what that alone costs. Servers take turns, and the
+//! ratios are those within a round.
 
 use harness::Result;
 use harness::cluster::{Cluster, Options};
@@ -52,6 +54,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
 fn measure(context: &Context) -> Result<Report> {
     let valkey = Running::start(&Target::valkey(&context.root)?, BOTH_PROCESSORS, 1)?;
     let proxy = DelayProxy::start(valkey.address, ROUND_TRIP)?;
+    let second_proxy = DelayProxy::start(proxy.address, ROUND_TRIP)?;
     let options = Options { round_trip: ROUND_TRIP, ..Options::nodes(3) }
         .flag("--store", &format!("jobs DB {TOGETHER_DB} PLACEMENT together"));
     let cluster = Cluster::formed(&context.binary, &options)?;
@@ -63,10 +66,11 @@ fn measure(context: &Context) -> Result<Report> {
     for (name, interpreter, script, jobs, kind) in FRAMEWORKS.into_iter().filter(|it| is_chosen(it.0)) {
         let jobs = context.operations(jobs, jobs / 20);
         let kind = kind.map(|kind| [kind, &parents]);
-        let mut turns: [Vec<[f64; 2]>; 4] = Default::default();
-        for round in 0..context.rounds(3, 1) as usize {
+        let mut turns: [Vec<[f64; 2]>; 5] = Default::default();
+        for round in 0..context.rounds(6, 1) as usize {
             let places = [
                 (proxy.address, 0),
+                (second_proxy.address, 0),
                 (node(round), 0),
                 (node(primary), TOGETHER_DB),
                 (node(primary + 1 + round % 2), TOGETHER_DB),
@@ -75,17 +79,18 @@ fn measure(context: &Context) -> Result<Report> {
                 turns.push(rates(context, [interpreter, script], server, db, jobs, kind)?);
             }
         }
-        let medians = |phase: usize| {
-            turns.each_ref().map(|turns| median(&turns.iter().map(|it| it[phase]).collect::<Vec<_>>()))
-        };
         for (phase, title) in ["enqueued", "worked off"].into_iter().enumerate() {
-            let [theirs, spread, direct, forwarded] = medians(phase);
-            report.note(format!("{name}, jobs/s {title}: Valkey {theirs:.0}, default database {spread:.0}, store's primary {direct:.0}, other node {forwarded:.0}"));
+            let median_of = |turns: &Vec<[f64; 2]>| median(&Vec::from_iter(turns.iter().map(|it| it[phase])));
+            let [theirs, distant, spread, direct, forwarded] = turns.each_ref().map(median_of);
+            report.note(format!("{name}, jobs/s {title}: Valkey {theirs:.0}, twice as far {distant:.0}, default database {spread:.0}, store's primary {direct:.0}, other node {forwarded:.0}"));
         }
-        let [theirs, spread, direct, forwarded] = medians(1);
-        report.at_least(&format!("{name} in the default database"), spread / theirs, RATIO_MIN, "");
-        report.at_least(&format!("{name} at the store's primary"), direct / theirs, RATIO_MIN, "");
-        report.at_least(&format!("{name} at another node"), forwarded / theirs, RATIO_MIN, "");
+        let [_, distant, spread, direct, forwarded] = turns.each_ref().map(|own| {
+            median(&Vec::from_iter(own.iter().zip(&turns[0]).map(|(own, theirs)| own[1] / theirs[1])))
+        });
+        report.note(format!("{name} on the Valkey that is twice as far: {distant:.2}"));
+        report.at_least(&format!("{name} in the default database"), spread, RATIO_MIN, "");
+        report.at_least(&format!("{name} at the store's primary"), direct, RATIO_MIN, "");
+        report.at_least(&format!("{name} at another node"), forwarded, RATIO_MIN, "");
     }
     Ok(report)
 }

@@ -72,7 +72,7 @@ usage: cargo xtask COMMAND
   bench transactions [--short] [--rounds N] [--binary PATH]
                              CPU time per request over three nodes, beside one Valkey with a replica
   bench queues [--short] [--rounds N]
-                             jobs per second of Sidekiq, RQ and BullMQ in a together store, beside Valkey
+                             jobs per second of Sidekiq, RQ, BullMQ and Celery on three nodes, beside Valkey
   bench backup [--short] [--binary PATH]
                              time and memory of a backup and a restore, at one and at ten times the data
   bench expiry [dead-keys|burst|memory].. [--short] [--rounds N] [--seconds S] [--seed N]
