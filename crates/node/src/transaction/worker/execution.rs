@@ -9,7 +9,7 @@ use crate::transaction::worker::TransactionRunner;
 use crate::transaction::worker::early_locks::{EarlyLocks, lock_early};
 use crate::transaction::worker::group::{Attempt, Effort, Group};
 use crate::transaction::worker::keyless::{lock_named_keys, plan_without_keys};
-use crate::transaction::worker::member::{Member, Progress, Statement};
+use crate::transaction::worker::member::{Member, Statement};
 use crate::transaction::worker::patience;
 use crate::transaction::worker::run_ahead::run_ahead;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
@@ -160,15 +160,7 @@ impl TransactionRunner<'_> {
             attempt.rounds.timers.current =
                 member.progress.open_timers(&mut attempt.rounds, member.statements.len());
             begin_member(self.env, member, &mut attempt.rounds, context)?;
-            let Progress { comparisons, refusal, .. } = &member.progress;
-            if !member.watches.is_empty() && comparisons.is_empty() && refusal.is_none() {
-                // One round serves the later requests too.
-                let later = later.iter_mut().filter(|_| !planted("compare-watches-one-by-one"));
-                for member in std::iter::once(member).chain(later) {
-                    compare_watched(self.env, member, &mut attempt.rounds, context.operation);
-                }
-                return Err(Pause::Round);
-            }
+            compare_watched(self.env, member, later, &mut attempt.rounds, context.operation)?;
         }
         let progress = &mut member.progress;
         if progress.comparisons.drain(..).any(|slot| attempt.rounds.take(slot).is_empty()) {
@@ -257,16 +249,30 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
     Ok(())
 }
 
-/// Queues the comparison of the watched keys, with what `base` says of a request.
-fn compare_watched(env: &Env, member: &mut Member, rounds: &mut Rounds, base: Operation) {
-    let mode = Mode::exclusive_if(member.writes());
-    for watched in &member.watches {
-        let partition = env.routing.layout().partition_of(watched.db, &watched.key);
-        let participant = rounds.include(&env.routing, partition);
-        let operation = Operation { action: Action::Watch, db: watched.db, mode, ..base };
-        let argv = [&encode_token(&watched.token)[..], &watched.key];
-        member.progress.comparisons.push(rounds.push(participant, operation, &argv));
+/// Has a round compare the watched keys of a request and of the `later` ones, unless one has. `base` is for the first.
+fn compare_watched(
+    env: &Env,
+    first: &mut Member,
+    later: &mut [Member],
+    rounds: &mut Rounds,
+    base: Operation,
+) -> Result<(), Pause> {
+    if first.watches.is_empty() || !first.progress.comparisons.is_empty() || first.progress.refusal.is_some()
+    {
+        return Ok(());
     }
+    let later = later.iter_mut().filter(|_| !planted("compare-watches-one-by-one"));
+    for member in std::iter::once(first).chain(later) {
+        let mode = Mode::exclusive_if(member.writes());
+        for watched in &member.watches {
+            let partition = env.routing.layout().partition_of(watched.db, &watched.key);
+            let participant = rounds.include(&env.routing, partition);
+            let operation = Operation { action: Action::Watch, db: watched.db, mode, ..base };
+            let argv = [&encode_token(&watched.token)[..], &watched.key];
+            member.progress.comparisons.push(rounds.push(participant, operation, &argv));
+        }
+    }
+    Err(Pause::Round)
 }
 
 /// Continues a command, which may now run here on copies of its keys.

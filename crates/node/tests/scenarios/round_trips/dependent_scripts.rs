@@ -78,6 +78,6 @@ fn a_chain_takes_one_round_for_each_link_whatever_is_called_between() {
         let counted = apart.count(&[vec![eval(&body.replace("KEY", &key), &[])]], 2_000).unwrap();
         let [found, pages] = numbers(&text(&counted.replies[0][0]))[..] else { panic!("two numbers") };
         assert!(found == 1_000 && pages > 50, "{found} in {pages} pages");
-        assert!(counted.round_trips as usize <= pages as usize + 8, "{} for {pages}", counted.round_trips);
+        assert!(counted.round_trips as usize <= pages + 8, "{} for {pages}", counted.round_trips);
     });
 }
