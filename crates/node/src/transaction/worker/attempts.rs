@@ -185,9 +185,11 @@ impl TransactionRunner<'_> {
                 Turn::Ended => return self.transactions.remove_group(key, &mut group),
                 Turn::Wait(phase) => {
                     if phase == Phase::Yielded {
+                        // The next charge covers all its slices. Each would cost a frame for each forwarded request.
                         self.transactions.yielded.push_back(key);
+                    } else {
+                        self.charge(&group, Cause::EXECUTION);
                     }
-                    self.charge(&group, Cause::EXECUTION);
                     group.phase = phase;
                     *self.transactions.groups.get_mut(key).expect("it is removed only here") = Some(group);
                     return;
