@@ -105,6 +105,15 @@ impl Argv {
         self.count += 1;
     }
 
+    /// Removes all arguments, and keeps the buffer.
+    pub(crate) fn clear(&mut self) {
+        match &mut self.bytes {
+            ArgvBytes::Inline { len, .. } => *len = 0,
+            ArgvBytes::Heap(bytes) => bytes.clear(),
+        }
+        self.count = 0;
+    }
+
     /// Appends all arguments of `other`.
     pub(crate) fn append(&mut self, other: &Argv) {
         self.bytes.extend_from_slice(&other.bytes);

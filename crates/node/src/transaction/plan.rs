@@ -48,7 +48,7 @@ pub(crate) struct Planner<'a> {
 /// A command whose next operations depend on results.
 pub(crate) enum Plan {
     Copies(Box<copies::Copies>),
-    Each(each::Each),
+    Each(Box<each::Each>),
     Move(Box<moves::Move>),
 }
 

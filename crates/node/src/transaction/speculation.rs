@@ -166,6 +166,8 @@ pub(crate) struct Speculation {
     budget: Budget,
     chains: Chains,
     predictor: Predictor,
+    /// The buffer in which each operation is encoded.
+    encoded: Argv,
 }
 
 impl Speculation {
@@ -200,6 +202,7 @@ impl Speculation {
             budget,
             chains: Chains::default(),
             predictor: Predictor::new(hash_seed, wall, users),
+            encoded: Argv::default(),
         }
     }
 
@@ -216,14 +219,14 @@ impl Speculation {
             self.needs_parts = true;
             return None;
         }
-        let mut encoded = Argv::default();
-        operation.encode(arguments, &mut encoded);
+        self.encoded.clear();
+        operation.encode(arguments, &mut self.encoded);
         if self.shares.len() <= participant {
             self.shares.resize_with(participant + 1, Share::default);
         }
         let share = &mut self.shares[participant];
         share.is_here = node == self.me;
-        let replayed = share.ahead.pop_front_if(|it| *it.encoded == *encoded.bytes);
+        let replayed = share.ahead.pop_front_if(|it| *it.encoded == *self.encoded.bytes);
         self.budget.work(1);
         let (names, prediction) = self.predictor.step(planned, self.log.len());
         if let Some(logged) = replayed {
@@ -239,7 +242,7 @@ impl Speculation {
         prediction.iter().for_each(|it| self.predictor.see(names, &it.result));
         self.diverge(participant);
         let logged = Logged {
-            encoded: Box::from(&*encoded.bytes),
+            encoded: Box::from(&*self.encoded.bytes),
             participant,
             member: operation.member,
             names,

@@ -81,7 +81,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
         let parts = parts_by_primary(planner.routing, planner.operation.db, command, args, *on_some);
         each.stage =
             Stage::LookingUp(parts.iter().map(|it| each.run(planner, it, Action::KeyLookup)).collect());
-        return Some(Next::Wait(Plan::Each(each)));
+        return Some(Next::Wait(Plan::Each(Box::new(each))));
     }
     planner.rounds.empty_parts.begin(planner.operation, planner.scope);
     let mut lookups = Vec::new();
@@ -97,7 +97,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let is_ready = lookups.is_empty();
     let each =
         Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&argv), lookups) };
-    Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(each)) })
+    Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(Box::new(each))) })
 }
 
 impl Each {
@@ -179,13 +179,13 @@ impl Each {
         if parts.len() > 2 && !is_counted {
             let counts = parts.range(..parts.len() - 1).map(|part| self.count_keys(planner, part)).collect();
             self.stage = Stage::Counting(counts, parts);
-            return Next::Wait(Plan::Each(self));
+            return Next::Wait(Plan::Each(Box::new(self)));
         }
         let Some(first) = parts.front() else { return Next::Done(Answer::Known(nothing)) };
         // Without probes, a blocked client skips keys of other types.
         let action = if is_blocked && !must_probe { Action::LastAttempt } else { Action::Try };
         self.stage = Stage::Taking(self.run(planner, first, action), parts);
-        Next::Wait(Plan::Each(self))
+        Next::Wait(Plan::Each(Box::new(self)))
     }
 
     /// A key of another type is an error to a blocked client only once one of its keys has data.
@@ -193,7 +193,7 @@ impl Each {
         planner.rounds.takes_locks = true;
         let probes = parts.iter().map(|part| self.run(planner, part, Action::Probe)).collect();
         self.stage = Stage::Probing(probes, answer);
-        Next::Wait(Plan::Each(self))
+        Next::Wait(Plan::Each(Box::new(self)))
     }
 
     fn count_keys(&self, planner: &mut Planner<'_>, part: &Argv) -> Slot {

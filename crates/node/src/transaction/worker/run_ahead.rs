@@ -7,8 +7,8 @@ use super::member::{Member, Statement};
 use super::observation::count_call;
 use super::scripts::{KILLED, Script};
 use super::{TransactionRunner, Transactions};
-use crate::base::{Argv, ReplyTo};
-use crate::execute::script::Reserved;
+use crate::base::ReplyTo;
+use crate::execute::script::{Called, Reserved};
 use crate::transaction::Planner;
 use crate::transaction::message::Refused;
 use crate::transaction::plan::Next;
@@ -40,7 +40,7 @@ pub(super) enum Output {
 pub(super) struct HeldCall {
     pub(super) member: u16,
     pub(super) command: &'static Command,
-    pub(super) argv: Argv,
+    pub(super) called: Box<Called>,
     pub(super) marks: Range<usize>,
     pub(super) has_failed: bool,
 }
@@ -207,12 +207,12 @@ impl TransactionRunner<'_> {
     fn count_held(&self, group: &mut Group) {
         let Attempt { held, rounds, .. } = &mut group.attempt;
         let Some(speculation) = &rounds.speculation else { return };
-        for HeldCall { member, command, argv, marks, has_failed } in held.calls.drain(..) {
+        for HeldCall { member, command, called, marks, has_failed } in held.calls.drain(..) {
             // Its request may have been left to a later transaction.
             let Some(member) = group.members.get_mut(usize::from(member)) else { continue };
             let (calls, spent) =
                 (member.calls.get_or_insert_default(), speculation.spent(marks).unwrap_or_default());
-            count_call(self.env, calls, command, &argv, spent, if has_failed { b"-" } else { b"" });
+            count_call(self.env, calls, command, &called.argv, spent, if has_failed { b"-" } else { b"" });
         }
     }
 

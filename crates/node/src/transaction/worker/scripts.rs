@@ -480,7 +480,7 @@ impl TransactionRunner<'_> {
                 attempt.held.calls.push(HeldCall {
                     member,
                     command,
-                    argv: called.argv,
+                    called,
                     marks,
                     has_failed: reply.starts_with(b"-"),
                 });
