@@ -8,6 +8,7 @@ pub mod allocator;
 pub mod clock;
 pub mod copying;
 pub mod crc16;
+pub mod geo;
 pub mod hash;
 pub mod heap;
 pub mod id;

@@ -1,11 +1,5 @@
 //! The geo family: positions on the Earth as scores of a sorted set, found by distance.
-//!
-//! A position is rounded to a cell of a grid of 2^26 by 2^26 ([`cell`]), whose 52-bit number is the score, so
-//! that members which are near each other in one direction or the other are near each other in the set.
-//! Numbers are computed step by step as Redis does, because replies show all their digits.
 
-mod area;
-mod cell;
 pub mod points;
 mod polygon;
 pub mod search;
@@ -14,6 +8,7 @@ use crate::Command;
 use crate::error::{CommandError, Outcome};
 use crate::table::{Categories, Group};
 use protocol::{Reply, Version, format_long_double_fixed};
+use stdx::geo::{Position, area, cell};
 use store::SortedSetRef;
 
 /// Defaults for every row of the family.
@@ -23,36 +18,25 @@ pub(crate) const ROW: Command = Command { categories: Categories::GEO, group: Gr
 const DISTANCE_DECIMALS: usize = 4;
 const DISTANCE_UNIT: f64 = 10_000.0;
 
-/// A position in degrees.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Position {
-    pub(crate) longitude: f64,
-    pub(crate) latitude: f64,
+/// Parses a longitude and a latitude.
+fn parse_position(longitude: &[u8], latitude: &[u8]) -> Outcome<Position> {
+    let number = |arg| protocol::parse_f64(arg).ok_or(CommandError::NotFloat);
+    let position = Position { longitude: number(longitude)?, latitude: number(latitude)? };
+    if cell::is_covered(position) {
+        return Ok(position);
+    }
+    let Position { longitude, latitude } = position;
+    Err(CommandError::Echo(format!("invalid longitude,latitude pair {longitude:.6},{latitude:.6}")))
 }
 
-impl Position {
-    /// Parses a longitude and a latitude.
-    fn parse(longitude: &[u8], latitude: &[u8]) -> Outcome<Position> {
-        let number = |arg| protocol::parse_f64(arg).ok_or(CommandError::NotFloat);
-        let position = Position { longitude: number(longitude)?, latitude: number(latitude)? };
-        if cell::is_covered(position) {
-            return Ok(position);
-        }
-        let Position { longitude, latitude } = position;
-        Err(CommandError::Echo(format!("invalid longitude,latitude pair {longitude:.6},{latitude:.6}")))
-    }
-
-    /// The position of a member, if it is in the set.
-    fn of_member(set: SortedSetRef<'_>, member: &[u8]) -> Option<Position> {
-        set.score(member).map(cell::position_of_score)
-    }
+/// The position of a member, if it is in the set.
+fn position_of_member(set: SortedSetRef<'_>, member: &[u8]) -> Option<Position> {
+    set.score(member).map(cell::position_of_score)
 }
 
 /// Metres of the unit that an argument names.
 fn unit(arg: &[u8]) -> Outcome<f64> {
-    let units = [("m", 1.0), ("km", 1_000.0), ("ft", 0.3048), ("mi", 1_609.34)];
-    let unit = units.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes()));
-    unit.map(|(_, metres)| metres)
+    stdx::geo::metres_of(arg)
         .ok_or(CommandError::Other("unsupported unit provided. please use M, KM, FT, MI"))
 }
 

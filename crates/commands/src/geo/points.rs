@@ -1,7 +1,7 @@
 //! GEOADD, and what is asked of single members.
 
 use super::area::distance;
-use super::{Position, ROW, cell, reply_distance, reply_position, unit};
+use super::{Position, ROW, cell, parse_position, position_of_member, reply_distance, reply_position, unit};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::sorted_set::add::{Conditions, add};
 use crate::sorted_set::{Scored, sorted_set_of};
@@ -78,7 +78,7 @@ fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     }
     let mut elements: Vec<Scored<'_>> = Vec::with_capacity(argv.len() / 3);
     for triple in argv.chunks_exact(3) {
-        let position = Position::parse(triple[0], triple[1])?;
+        let position = parse_position(triple[0], triple[1])?;
         elements.push((cell::score_of(position), triple[2]));
     }
     Ok(add(ctx, args.at(1), &elements, conditions)?.count(with_changed))
@@ -91,7 +91,7 @@ fn show_distance(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
         _ => return Err(CommandError::Syntax),
     };
     let positions = sorted_set_of(ctx.get(args.at(1)))?
-        .and_then(|set| Some((Position::of_member(set, args.at(2))?, Position::of_member(set, args.at(3))?)));
+        .and_then(|set| Some((position_of_member(set, args.at(2))?, position_of_member(set, args.at(3))?)));
     match positions {
         None => reply.null(),
         Some((from, to)) => reply_distance(reply, distance(from, to) / metres),
@@ -125,7 +125,7 @@ fn show_each(
     let members = args.tail(2);
     reply.array(members.len());
     for member in members {
-        show(reply, set.and_then(|set| Position::of_member(set, member)));
+        show(reply, set.and_then(|set| position_of_member(set, member)));
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Polygons, as in Valkey: edges are straight in longitude and latitude, and never cross the date line.
 
-use super::Position;
 use super::area::distance;
 use super::cell::Cell;
+use super::{Position, parse_position};
 use crate::error::{CommandError, Outcome};
 
 const VERTICES_MIN: usize = 3;
@@ -29,7 +29,7 @@ impl Polygon {
             return Err(CommandError::Echo(format!("BYPOLYGON takes at most {VERTICES_MAX} vertices")));
         }
         let (pairs, rest) = argv.split_at(count * 2);
-        let vertices = pairs.chunks_exact(2).map(|pair| Position::parse(pair[0], pair[1]));
+        let vertices = pairs.chunks_exact(2).map(|pair| parse_position(pair[0], pair[1]));
         let vertices = vertices.collect::<Outcome<Vec<_>>>()?;
         Ok((Polygon { center: mean(&vertices), vertices }, rest))
     }

@@ -4,7 +4,7 @@ use crate::Args;
 use crate::error::{CommandError, Outcome, integer};
 use crate::geo::area::{Area, Shape};
 use crate::geo::polygon::Polygon;
-use crate::geo::{Position, unit};
+use crate::geo::{Position, parse_position, position_of_member, unit};
 use store::SortedSetRef;
 
 /// Which command it is.
@@ -88,7 +88,7 @@ impl<'a> Request<'a> {
         };
         let options = match form {
             Form::AroundPosition(_) => {
-                request.center = Some(Position::parse(args.at(2), args.at(3))?);
+                request.center = Some(parse_position(args.at(2), args.at(3))?);
                 request.set_circle(args.at(4), args.at(5))?;
                 args.tail(6)
             }
@@ -193,7 +193,7 @@ impl<'a> Request<'a> {
                 Ok(rest)
             }
             [longitude, latitude, rest @ ..] if is("fromlonlat") && !self.is_from_member => {
-                self.center = Some(Position::parse(longitude, latitude)?);
+                self.center = Some(parse_position(longitude, latitude)?);
                 self.is_from_position = true;
                 Ok(rest)
             }
@@ -212,7 +212,7 @@ impl<'a> Request<'a> {
     }
 
     fn set_center(&mut self, set: SortedSetRef<'_>, member: &[u8]) -> Outcome<()> {
-        let position = Position::of_member(set, member);
+        let position = position_of_member(set, member);
         self.center = Some(position.ok_or(CommandError::Other("could not decode requested zset member"))?);
         Ok(())
     }

@@ -56,7 +56,7 @@ fn parts(step: u32) -> f64 {
 
 /// One cell of the grid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Cell {
+pub struct Cell {
     bits: u64,
     step: u32,
 }
@@ -70,12 +70,12 @@ pub(super) struct Area {
 
 impl Cell {
     /// The cell of this step in which a position is.
-    pub(super) fn at(position: Position, step: u32) -> Cell {
+    pub fn at(position: Position, step: u32) -> Cell {
         Cell::in_range(position, step, LATITUDES)
     }
 
     /// Up to four cells that cover a box: those of its corners, at a step where cells are larger than it.
-    pub(super) fn covering(south_west: Position, north_east: Position) -> Vec<Cell> {
+    pub fn covering(south_west: Position, north_east: Position) -> Vec<Cell> {
         let width = (north_east.longitude - south_west.longitude) / (LONGITUDES.max - LONGITUDES.min);
         let height = (north_east.latitude - south_west.latitude) / (LATITUDES.max - LATITUDES.min);
         let step = (1..=STEP_MAX).rev().find(|step| width.max(height) * parts(*step) < 1.0).unwrap_or(0);
@@ -103,7 +103,7 @@ impl Cell {
     }
 
     /// The scores of all positions in it, from the first up to the second.
-    pub(super) fn scores(self) -> (f64, f64) {
+    pub fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEP_MAX - self.step);
         ((self.bits << shift) as f64, ((self.bits + 1) << shift) as f64)
     }
@@ -131,12 +131,12 @@ impl Cell {
 }
 
 /// The score of a position.
-pub(super) fn score_of(position: Position) -> f64 {
+pub fn score_of(position: Position) -> f64 {
     Cell::at(position, STEP_MAX).bits as f64
 }
 
 /// The position that a score stands for: the middle of its cell.
-pub(super) fn position_of_score(score: f64) -> Position {
+pub fn position_of_score(score: f64) -> Position {
     let area = Cell { bits: bits_of(score), step: STEP_MAX }.area();
     Position {
         longitude: area.longitudes.middle().clamp(LONGITUDES.min, LONGITUDES.max),
@@ -155,12 +155,12 @@ fn bits_of(score: f64) -> u64 {
 }
 
 /// Whether the grid has a cell for it.
-pub(super) fn is_covered(position: Position) -> bool {
+pub fn is_covered(position: Position) -> bool {
     LONGITUDES.contains(position.longitude) && LATITUDES.contains(position.latitude)
 }
 
 /// The standard geohash of a position.
-pub(super) fn text_of(position: Position) -> [u8; TEXT_LETTERS] {
+pub fn text_of(position: Position) -> [u8; TEXT_LETTERS] {
     let bits = Cell::in_range(position, STEP_MAX, STANDARD_LATITUDES).bits;
     std::array::from_fn(|place| {
         let shift = (2 * STEP_MAX).checked_sub(5 * (place as u32 + 1));
@@ -201,7 +201,7 @@ fn gather(bits: u64) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stdx::Random;
+    use crate::Random;
 
     const PALERMO: Position = Position { longitude: 13.361389, latitude: 38.115556 };
 

@@ -17,22 +17,25 @@ const NARROWER_LATITUDE: f64 = 80.0;
 const CELLS: [(i32, i32); 9] = [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
 /// What is searched.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Area {
-    pub(super) center: Position,
-    pub(super) shape: Shape,
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Area {
+    /// Distances are measured from here.
+    pub center: Position,
+    /// What lies around that.
+    pub shape: Shape,
 }
 
 /// Lengths in metres.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Shape {
+#[derive(Clone, Copy, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names say it all")]
+pub enum Shape {
     Circle { radius: f64 },
     Box { width: f64, height: f64 },
 }
 
 impl Area {
     /// The distance of a position from the centre, if it is inside.
-    pub(super) fn distance_inside(&self, position: Position) -> Option<f64> {
+    pub fn distance_inside(&self, position: Position) -> Option<f64> {
         let center = self.center;
         match self.shape {
             Shape::Circle { radius } => {
@@ -48,7 +51,7 @@ impl Area {
     }
 
     /// The cells that cover the area. Only consecutive duplicates are removed.
-    pub(super) fn cells(&self) -> Vec<Cell> {
+    pub fn cells(&self) -> Vec<Cell> {
         let bounds = self.bounds();
         let mut step = self.estimated_step();
         let mut center = Cell::at(self.center, step);
@@ -77,6 +80,12 @@ impl Area {
             cells.push(cell);
         }
         cells
+    }
+
+    /// Whether it comes so near to a pole that its [`Area::cells`] may miss a part of it.
+    pub fn is_polar(&self) -> bool {
+        let Bounds { south, north, .. } = self.bounds();
+        north.max(-south) > NARROWER_LATITUDE
     }
 
     fn bounds(&self) -> Bounds {
@@ -141,7 +150,7 @@ impl Bounds {
 }
 
 /// Metres between two positions.
-pub(super) fn distance(from: Position, to: Position) -> f64 {
+pub fn distance(from: Position, to: Position) -> f64 {
     let longitude = ((radians(to.longitude) - radians(from.longitude)) / 2.0).sin();
     if longitude == 0.0 {
         return latitude_distance(from.latitude, to.latitude);
@@ -169,7 +178,7 @@ fn degrees(radians: f64) -> f64 {
 mod tests {
     use super::super::cell::score_of;
     use super::*;
-    use stdx::Random;
+    use crate::Random;
 
     /// Whatever is inside lies in one of the cells, also beyond the date line. Near the edges of the grid
     /// Redis does not find everything either.
