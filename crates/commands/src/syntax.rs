@@ -234,7 +234,7 @@ mod tests {
         let mut wrong = Vec::new();
         // These accept arguments that are ignored, or count them themselves.
         let is_exact = |command: &&Command| {
-            !["ft.info", "quit", "psync", "replconf", "hotkeys|start"].contains(&command.name)
+            !["ft.info", "ft.tagvals", "quit", "psync", "replconf", "hotkeys|start"].contains(&command.name)
         };
         for command in all().iter().filter(|command| command.subcommands.is_empty()).filter(is_exact) {
             let (least, may_vary) = words_of(&arguments_of(command));

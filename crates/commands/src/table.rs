@@ -200,6 +200,17 @@ pub enum SearchOp {
     Info,
     Search,
     Aggregate,
+    Hybrid,
+    TagValues,
+    Explain,
+    ExplainLines,
+    Alter,
+    AliasAdd,
+    AliasUpdate,
+    AliasDelete,
+    AliasList,
+    CursorRead,
+    CursorDelete,
 }
 
 /// How a script is given.

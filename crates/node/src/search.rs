@@ -8,41 +8,45 @@
 //!
 //! Types of fields and indexes, the query language and scoring are in the crate `search`, which knows no cluster.
 
+pub(crate) mod cursors;
 mod execute;
+mod handovers;
 mod live_index;
 pub(crate) mod wire;
 pub(crate) mod worker;
 
+use self::cursors::Cursors;
+use self::handovers::Handovers;
+use self::live_index::Common;
 pub(crate) use self::live_index::{LiveIndex, NotYet};
 use crate::memory::usage::Usage;
 use crate::shared::local_node::LocalNode;
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use stdx::Mono;
 use stdx::stores::Stores;
+use store::IndexTable;
+
+/// A partition with no more changed keys counts as indexed: a search reads them in a few milliseconds.
+const INDEXED_CHANGES_MAX: usize = 128;
 
 /// The search indexes of this node, by their ids.
 pub(crate) struct Indexes {
-    node: Arc<LocalNode>,
-    usage: Arc<Usage>,
+    common: Arc<Common>,
     all: RwLock<BTreeMap<u64, Arc<LiveIndex>>>,
-    /// Their sizes together.
-    bytes: Arc<AtomicI64>,
-    /// They take turns in the background.
-    turn: AtomicUsize,
+    /// They take turns in the background, from this id on.
+    turn: AtomicU64,
+    pub(crate) cursors: Arc<Cursors>,
+    pub(crate) handovers: Handovers,
 }
 
 impl Indexes {
     pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>) -> Indexes {
-        Indexes {
-            node: Arc::clone(node),
-            usage: Arc::clone(usage),
-            all: RwLock::default(),
-            bytes: Arc::default(),
-            turn: AtomicUsize::default(),
-        }
+        let (bytes, news, all, turn, cursors, handovers) = Default::default();
+        let common = Arc::new(Common { node: Arc::clone(node), usage: Arc::clone(usage), bytes, news });
+        Indexes { common, all, turn, cursors, handovers }
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<Arc<LiveIndex>> {
@@ -57,37 +61,72 @@ impl Indexes {
         }
         let mut all = BTreeMap::new();
         for (id, definition) in stores.indexes() {
-            match dropped.remove(id).map_or_else(
-                || LiveIndex::new(&self.node, &self.usage, &self.bytes, definition).map(Arc::new),
-                Ok,
-            ) {
+            match dropped
+                .remove(id)
+                .map_or_else(|| LiveIndex::new(&self.common, *id, definition).map(Arc::new), Ok)
+            {
                 Ok(index) => _ = all.insert(*id, index),
                 Err(error) => {
                     tracing::error!(index = ?definition.name, error, "this node cannot build an index");
                 }
             }
         }
-        let keys: Vec<_> = all.values().map(|index| Arc::clone(&index.keys)).collect();
-        for handle in self.node.partition_locks().iter() {
+        let table = Arc::new(IndexTable::new(all.values().map(|index| Arc::clone(&index.keys)).collect()));
+        let is_new = |index: &&Arc<LiveIndex>| self.get(index.keys.id).is_none();
+        let added: Vec<_> = all.values().filter(is_new).map(|index| Arc::clone(&index.keys)).collect();
+        for handle in self.common.node.partition_locks().iter() {
             let mut state = handle.state.lock();
-            state.store.set_indexes(handle.id, &keys);
+            state.store.set_indexes(handle.id, &table, &added);
             state.recount_data();
         }
         *self.all.write() = all;
+        // The background could not find them yet.
+        added.iter().for_each(|keys| self.common.news.add(keys.id));
+        self.sweep_cursors(self.common.node.clock.mono());
         if !dropped.is_empty() {
-            self.node.platform.run_in_background(Box::new(|| drop(dropped)));
+            self.common.node.platform.run_in_background(Box::new(|| drop(dropped)));
         }
+    }
+
+    pub(crate) fn sweep_cursors(&self, now: Mono) {
+        let all = self.all.read();
+        self.cursors.sweep(|id| all.contains_key(&id), now);
+    }
+
+    /// The answer to [`crate::wire::query::Query::Indexed`]. An index without room would keep the others waiting in vain.
+    pub(crate) fn indexed_partitions(&self) -> Vec<u8> {
+        let (node, mut indexed) = (&self.common.node, BTreeSet::new());
+        let (map, locks) = (node.map(), node.partition_locks());
+        for handle in
+            locks.iter().filter(|it| map.assignment(it.id).is_some_and(|it| it.in_sync.contains(&node.me())))
+        {
+            let changes = handle.state.lock().store.index_changes_len();
+            indexed.extend(changes.filter(|len| *len <= INDEXED_CHANGES_MAX).map(|_| handle.id));
+        }
+        for index in self.all.read().values().filter(|index| !index.lacks_room()) {
+            index.visit_behind(INDEXED_CHANGES_MAX, |partition| _ = indexed.remove(&partition));
+        }
+        indexed.into_iter().flat_map(|id| id.0.to_le_bytes()).collect()
+    }
+
+    /// Whether [`Indexes::work_in_background`] may have work that it has not announced. It is then true only once.
+    pub(crate) fn take_news(&self) -> bool {
+        self.common.news.is_fresh.load(Relaxed) && self.common.news.is_fresh.swap(false, Relaxed)
     }
 
     /// Does a short step of indexing. Returns when to come again, if there is work.
     pub(crate) fn work_in_background(&self, now: Mono) -> Option<Mono> {
-        let all: Vec<_> = self.all.read().values().cloned().collect();
-        let first = self.turn.load(Relaxed).checked_rem(all.len())?;
-        let mut next = None;
-        for (at, index) in all.iter().enumerate().cycle().skip(first).take(all.len()) {
-            next = next.into_iter().chain(index.work_in_background(now)).min();
-            if next == Some(now) {
-                self.turn.store(at + 1, Relaxed);
+        let (ids, turn) = (&self.common.news.ids, self.turn.load(Relaxed));
+        let (mut active, mut next) = (Vec::from_iter(ids.lock().iter().copied()), None);
+        let first = active.partition_point(|id| *id < turn);
+        active.rotate_left(first);
+        for id in active {
+            ids.lock().remove(&id);
+            let Some(at) = self.get(id).and_then(|index| index.work_in_background(now)) else { continue };
+            ids.lock().insert(id);
+            next = Some(next.map_or(at, |other| at.min(other)));
+            if at == now {
+                self.turn.store(id + 1, Relaxed);
                 break;
             }
         }

@@ -364,8 +364,9 @@ impl Worker {
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.enforcer.tick(&self.env, &mut self.queues);
-        self.queues.should_retry |=
-            self.queues.searches.advance(self.env.now, self.env.node.config.forward_timeout);
+        let (now, timeout) = (self.env.now, self.env.node.config.forward_timeout);
+        self.queues.should_retry |= self.queues.searches.advance(now, timeout);
+        self.queues.deliveries.extend(self.queues.searches.advance_merge(now, timeout));
         self.end_turn();
     }
 

@@ -53,8 +53,12 @@ impl<'a> Arguments<'a> {
 
     /// A count, and then so many.
     pub(crate) fn list(&mut self, of: &str) -> Result<Arguments<'a>> {
-        let len = self.number(of, 0..=LIST_LEN_MAX)?;
-        self.0.split_off(..len).map(Arguments).ok_or_else(|| format!("{of} has fewer than {len} arguments"))
+        self.counted(of, LIST_LEN_MAX).map(Arguments)
+    }
+
+    pub(crate) fn counted(&mut self, of: &str, len_max: usize) -> Result<&'a [&'a [u8]]> {
+        let len = self.number(of, 0..=len_max)?;
+        self.0.split_off(..len).ok_or_else(|| format!("{of} has fewer than {len} arguments"))
     }
 
     /// A list that `item` reads to its end.
@@ -89,6 +93,28 @@ impl<'a> Arguments<'a> {
     pub(crate) fn limit(&mut self) -> Result<std::ops::Range<usize>> {
         let (offset, count) = (self.number("LIMIT", 0..=RANK_MAX)?, self.number("LIMIT", 0..=RANK_MAX)?);
         Ok(offset..offset + count)
+    }
+
+    /// A negative one is none.
+    pub(crate) fn slop(&mut self) -> Result<Option<u32>> {
+        Ok(self.number("SLOP", i32::MIN..=i32::MAX)?.try_into().ok())
+    }
+
+    pub(crate) fn boolean(&mut self, of: &str) -> Result<bool> {
+        match self.word(of)?.as_str() {
+            "TRUE" | "1" => Ok(true),
+            "FALSE" | "0" => Ok(false),
+            other => Err(format!("{of} takes true or false, not '{other}'")),
+        }
+    }
+
+    /// A number after this word, if that is next.
+    pub(crate) fn named_number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
+        &mut self,
+        word: &str,
+        range: RangeInclusive<T>,
+    ) -> Result<Option<T>> {
+        self.accept(word).then(|| self.number(word, range)).transpose()
     }
 
     /// What follows `AS`, if that is next.

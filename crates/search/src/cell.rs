@@ -1,25 +1,58 @@
-//! The values in rows of results, and their form between nodes (`docs/formats/links.md`).
+//! The values in rows of results. A copy of a long one shares its memory.
 
 use protocol::Reply;
 use std::cmp::Ordering;
+use std::sync::Arc;
+use stdx::hash::{hash64, mix64};
 
 /// Most rows from one primary, with those before the offset of a `LIMIT`.
 pub(crate) const ROWS_MAX: usize = 100_000;
-/// Lists nest no deeper in any result.
-const DEPTH_MAX: usize = 8;
+/// A text of so many bytes needs no allocation.
+const INLINE_BYTES: usize = 22;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Cell {
     Number(f64),
-    Text(Vec<u8>),
-    List(Vec<Cell>),
+    Text(Text),
+    List(Arc<[Cell]>),
     #[default]
     Null,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Text {
+    Inline(u8, [u8; INLINE_BYTES]),
+    Shared(Arc<[u8]>),
+}
+
+impl std::ops::Deref for Text {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Text::Inline(len, bytes) => &bytes[..usize::from(*len)],
+            Text::Shared(bytes) => bytes,
+        }
+    }
 }
 
 pub(crate) type Row = Vec<Cell>;
 
 impl Cell {
+    #[inline]
+    pub(crate) fn of_text(text: impl AsRef<[u8]>) -> Cell {
+        let (text, mut inline) = (text.as_ref(), [0; INLINE_BYTES]);
+        let Some(start) = inline.get_mut(..text.len()) else { return Cell::Text(Text::Shared(text.into())) };
+        start.copy_from_slice(text);
+        Cell::Text(Text::Inline(text.len() as u8, inline))
+    }
+
+    #[inline]
+    pub(crate) fn text(&self) -> Option<&[u8]> {
+        if let Cell::Text(text) = self { Some(text) } else { None }
+    }
+
     pub(crate) fn is_null(&self) -> bool {
         matches!(self, Cell::Null)
     }
@@ -37,9 +70,30 @@ impl Cell {
         if let Cell::List(items) = self { items } else { &[] }
     }
 
+    /// A list stands for its items, and any other value for itself.
+    #[inline]
+    pub(crate) fn flattened(&self) -> &[Cell] {
+        if let Cell::List(items) = self { items } else { std::slice::from_ref(self) }
+    }
+
+    /// As if it shared nothing, as in a reply.
+    #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        let text_bytes = if let Cell::Text(text) = self { text.len() } else { 0 };
-        size_of::<Cell>() + text_bytes + self.items().iter().map(Cell::memory_bytes).sum::<usize>()
+        size_of::<Cell>()
+            + match self {
+                Cell::Text(text) => text.len(),
+                Cell::List(items) => memory_bytes(items),
+                _ => 0,
+            }
+    }
+
+    #[inline]
+    pub(crate) fn hash(&self, seed: u64) -> u64 {
+        match self {
+            Cell::Number(number) => mix64(seed ^ (number + 0.0).to_bits()),
+            Cell::Text(text) => hash64(seed, text),
+            _ => self.items().iter().fold(mix64(!seed), |seed, item| item.hash(seed)),
+        }
     }
 
     /// Missing values come last in either direction.
@@ -59,39 +113,14 @@ impl Cell {
         }
     }
 
-    fn code(&self) -> u8 {
+    /// Its type between nodes, which also orders the types.
+    pub(crate) fn code(&self) -> u8 {
         match self {
             Cell::Number(_) => 0,
             Cell::Text(_) => 1,
             Cell::List(_) => 2,
             Cell::Null => 3,
         }
-    }
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        let (word, text) = match self {
-            Cell::Number(number) => (number.to_bits(), &[][..]),
-            Cell::Text(text) => (text.len() as u64, &text[..]),
-            _ => (self.items().len() as u64, &[][..]),
-        };
-        out.push(self.code());
-        out.extend_from_slice(&word.to_le_bytes());
-        out.extend_from_slice(text);
-        self.items().iter().for_each(|item| item.encode(out));
-    }
-
-    fn decode(input: &mut &[u8], depth: usize) -> Option<Cell> {
-        let code = *input.split_off_first()?;
-        let word = u64::from_le_bytes(input.split_off(..size_of::<u64>())?.try_into().ok()?);
-        Some(match code {
-            0 => Cell::Number(f64::from_bits(word)),
-            1 => Cell::Text(input.split_off(..usize::try_from(word).ok()?)?.to_vec()),
-            2 if depth < DEPTH_MAX => {
-                Cell::List((0..word).map(|_| Cell::decode(input, depth + 1)).collect::<Option<_>>()?)
-            }
-            3 => Cell::Null,
-            _ => return None,
-        })
     }
 }
 
@@ -100,7 +129,7 @@ impl Ord for Cell {
         match (self, other) {
             // Adding zero makes a negative zero positive.
             (Cell::Number(a), Cell::Number(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
-            (Cell::Text(a), Cell::Text(b)) => a.cmp(b),
+            (Cell::Text(a), Cell::Text(b)) => a[..].cmp(b),
             (Cell::List(a), Cell::List(b)) => a.cmp(b),
             _ => self.code().cmp(&other.code()),
         }
@@ -121,6 +150,10 @@ impl PartialEq for Cell {
 
 impl Eq for Cell {}
 
+pub(crate) fn memory_bytes(cells: &[Cell]) -> usize {
+    cells.iter().map(Cell::memory_bytes).sum()
+}
+
 /// Refuses a result that is too large to hold.
 pub(crate) fn check_size(rows: usize, bytes: usize, bytes_max: usize) -> crate::Result<()> {
     if rows > ROWS_MAX || bytes > bytes_max {
@@ -140,55 +173,4 @@ pub(crate) fn format_number(number: f64) -> String {
     let rounded =
         if number.fract() == 0.0 { number + 0.0 } else { format!("{number:.11e}").parse().unwrap_or(number) };
     rounded.to_string().to_ascii_lowercase()
-}
-
-/// What one primary has found.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct Partial {
-    /// Counts that add up over primaries.
-    pub(crate) sums: Vec<f64>,
-    pub(crate) rows: Vec<Row>,
-}
-
-impl Partial {
-    /// Its form between nodes.
-    pub fn encode(self) -> Vec<u8> {
-        let mut out = Vec::new();
-        let sums = self.sums.into_iter().map(Cell::Number).collect();
-        std::iter::once(sums).chain(self.rows).for_each(|row| Cell::List(row).encode(&mut out));
-        out
-    }
-
-    /// Adds an encoded one; `None` if it is malformed.
-    pub fn add(&mut self, mut encoded: &[u8]) -> Option<()> {
-        let sums = Cell::decode(&mut encoded, 0)?;
-        self.sums.resize(self.sums.len().max(sums.items().len()), 0.0);
-        for (sum, more) in self.sums.iter_mut().zip(sums.items()) {
-            *sum += more.number()?;
-        }
-        while !encoded.is_empty() {
-            let Cell::List(row) = Cell::decode(&mut encoded, 0)? else { return None };
-            self.rows.push(row);
-        }
-        Some(())
-    }
-
-    pub(crate) fn sum(&self, at: usize) -> f64 {
-        self.sums.get(at).copied().unwrap_or(0.0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partial_results_keep_their_form_and_add_up() {
-        let one = Partial { sums: vec![2.0], rows: vec![vec![Cell::Text(b"k".into()), Cell::Null]] };
-        let encoded = b"\x02\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x40\x02\x02\0\0\0\0\0\0\0\x01\x01\0\0\0\0\0\0\0k\x03\0\0\0\0\0\0\0\0";
-        assert_eq!(one.clone().encode(), encoded);
-        let mut both = one.clone();
-        assert_eq!((both.add(encoded), both.sum(0), &both.rows[1]), (Some(()), 4.0, &one.rows[0]));
-        assert_eq!(both.add(&encoded[..30]), None);
-    }
 }

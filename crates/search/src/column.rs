@@ -3,7 +3,7 @@
 use crate::Result;
 use crate::arguments::{LIST_LEN_MAX, shown};
 use crate::query::Query;
-use crate::schema::{FieldKind, Schema};
+use crate::schema::Schema;
 
 /// Every row begins with these: its key, the distance for `KNN`, and what it is sorted by.
 pub(crate) const KEY: usize = 0;
@@ -18,12 +18,23 @@ pub(crate) enum Source {
     Distance(usize),
     /// The text at a path of the key.
     Path(String),
-    /// A field as it is compared: a number, or text in lower case.
+    /// All values there, as a JSON array.
+    Values(String),
+    /// A field as it is compared: a number, or a text that may be in lower case.
     Comparable(usize),
     /// A list of all names and values.
     Whole,
+    Fused(Fused),
     /// A later step fills it, if any.
     Nothing,
+}
+
+/// A score that the merge of `FT.HYBRID` gives a row.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Fused {
+    Text,
+    Vector,
+    Combined,
 }
 
 #[derive(Clone, Debug)]
@@ -69,17 +80,21 @@ impl Column {
 }
 
 impl Source {
-    /// What a name stands for. `as_number` says how a numeric field is wanted.
-    pub(crate) fn of(name: &str, schema: &Schema, query: &Query, as_number: bool) -> Source {
+    /// What a name stands for. `has_all_values`: as from dialect 3 on.
+    pub(crate) fn of(name: &str, schema: &Schema, query: &Query, has_all_values: bool) -> Source {
+        let at = |path: &str| {
+            if has_all_values && schema.is_json {
+                Source::Values(path.to_owned())
+            } else {
+                Source::Path(path.to_owned())
+            }
+        };
         let distance = Column::distances(query).find(|it| it.name == name).map(|it| it.source);
         distance.unwrap_or_else(|| match schema.position(name) {
-            Some(at) if as_number && matches!(schema.fields[at].kind, FieldKind::Numeric) => {
-                Source::Comparable(at)
-            }
-            Some(at) => Source::Path(schema.fields[at].path.clone()),
+            Some(field) => at(&schema.fields[field].path),
             None if name == "__key" => Source::Key,
             None if schema.is_json && !name.starts_with('$') => Source::Nothing,
-            None => Source::Path(name.to_owned()),
+            None => at(name),
         })
     }
 }

@@ -1,334 +1,333 @@
-//! The index of one node: its documents, and for each field what leads to them.
+//! The index of one node, as it changes.
+//!
+//! New and changed documents collect in a batch, which becomes a [segment](crate::segment) and replaces their former
+//! versions at once. A removal only clears a bit, and [`merges`] free the memory. Queries read a [`Snapshot`].
 
-use crate::document::{Extracted, Values};
+mod merges;
+mod shared_vec;
+mod snapshot;
+
+pub use self::snapshot::Snapshot;
+pub(crate) use self::snapshot::{LiveSegment, Place};
+
+use self::merges::Merges;
+use crate::document::Extracted;
 use crate::info::Counts;
-use crate::schema::{Field, FieldKind, INDEX_EMPTY, NO_STEM, Schema};
-use crate::terms::{Charges, Terms};
+use crate::pace::{Job, Pace, advance};
+use crate::schema::Schema;
+use crate::segment::{Batch, Merged, Segment, build};
 use crate::vector::Vectors;
+use hashbrown::HashTable;
 use roaring::RoaringBitmap;
-use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use stdx::hash::{hash64, mix64};
 use stdx::{PartitionId, Wall};
 
-/// Between two values of a text field, so that no phrase spans them.
-const GAP: u32 = u32::MAX;
-/// About the memory of a document, of each of its terms, and of each of its numbers.
-const DOCUMENT_BYTES: usize = 170;
-const POSTING_BYTES: usize = 7;
-const NUMBER_BYTES: usize = 36;
-/// About the nanoseconds to index or remove a document, and each of its terms.
-const DOCUMENT_COST: usize = 3_000;
-const TERM_COST: usize = 500;
+/// A batch with so many documents, or so many bytes of their values, takes no more.
+const BATCH_DOCUMENTS: usize = 256;
+const BATCH_BYTES: usize = 64 * 1024;
+/// About the memory of a key in the tables here, and of its time to live.
+const SLOT_BYTES: i64 = 22;
+const DUE_BYTES: i64 = 48;
+/// About the nanoseconds to read a key and look it up.
+const UPDATE_COST: usize = 1_500;
 
-/// A key as it was indexed.
-pub(crate) struct Entry {
-    pub(crate) key: Arc<[u8]>,
-    pub(crate) digest: u64,
-    due_at: Option<Wall>,
-    /// Its words, in all text fields.
-    pub(crate) words: u32,
-    bytes: u32,
-    /// By field; none if it could not be indexed.
-    pub(crate) fields: Box<[Stored]>,
-}
+/// The slots of a partition's keys, each with the hash of its key.
+type Slots = HashTable<(u32, u32)>;
 
-pub(crate) enum Stored {
-    Missing,
-    /// In their order.
-    Terms(Box<[u32]>),
-    Numbers(Box<[f64]>),
-    Vector,
-}
-
-impl Stored {
-    pub(crate) fn terms(&self) -> &[u32] {
-        if let Stored::Terms(terms) = self { terms } else { &[] }
-    }
-
-    pub(crate) fn numbers(&self) -> &[f64] {
-        if let Stored::Numbers(numbers) = self { numbers } else { &[] }
-    }
-}
-
-/// What leads from the values of a field to documents. A field uses the part for its kind.
-pub(crate) struct Lookup {
-    pub(crate) terms: Terms,
-    /// By [`ordered`].
-    pub(crate) numbers: BTreeSet<(i64, u32)>,
-    pub(crate) vectors: Option<Vectors>,
-}
-
-/// The keys of one partition.
-#[derive(Default)]
-struct Part {
-    ids: BTreeMap<Arc<[u8]>, u32>,
-    counts: Counts,
-}
-
-/// The documents of all partitions that a node has a copy of.
+/// It must not be updated while [`Index::is_batch_full`].
 pub struct Index {
-    pub(crate) schema: Arc<Schema>,
-    entries: Slab<Box<Entry>>,
-    /// By id. Apart from the entries, since every match is checked against it.
-    pub(crate) partitions: Vec<PartitionId>,
-    /// The documents that could be indexed.
-    pub(crate) all: RoaringBitmap,
-    pub(crate) lookups: Vec<Lookup>,
-    parts: BTreeMap<PartitionId, Part>,
+    snapshot: Arc<Snapshot>,
+    seed: u64,
+    slots: BTreeMap<PartitionId, Slots>,
+    /// The slots below `slots_len` that no key has.
+    free: RoaringBitmap,
+    slots_len: u32,
     due: BTreeSet<(Wall, u32)>,
-    /// The partitions whose counts have changed. A change in one may move the memory of a term to another.
+    due_at: BTreeMap<u32, Wall>,
+    batch: Batch,
+    batch_bytes: usize,
+    building: Option<Job<'static, (Segment, Batch)>>,
+    merges: Merges,
+    /// The partitions whose counts have changed. A merge changes the memory of all its documents.
     recounted: BTreeSet<PartitionId>,
-    /// Why a key could not be indexed.
-    pub(crate) last_failure: Option<(Arc<[u8]>, String)>,
 }
 
 impl Index {
-    /// An empty one.
-    pub fn new(schema: Arc<Schema>) -> Index {
-        let lookup = |field: &Field| Lookup {
-            terms: Terms::new((field.weight().is_some() && !field.has(NO_STEM)).then_some(schema.language)),
-            numbers: BTreeSet::new(),
-            vectors: if let FieldKind::Vector(kind) = field.kind { Some(Vectors::new(kind)) } else { None },
-        };
+    /// An empty one. Clients must not know the seed of its hash tables.
+    pub fn new(schema: Arc<Schema>, seed: u64) -> Index {
+        let (slots, free, due, due_at, batch, merges, recounted) = Default::default();
         Index {
-            lookups: schema.fields.iter().map(lookup).collect(),
-            schema,
-            entries: Slab::new(),
-            partitions: Vec::new(),
-            all: RoaringBitmap::new(),
-            parts: BTreeMap::new(),
-            due: BTreeSet::new(),
-            recounted: BTreeSet::new(),
-            last_failure: None,
+            snapshot: Arc::new(Snapshot::new(schema)),
+            seed,
+            slots,
+            free,
+            slots_len: 0,
+            due,
+            due_at,
+            batch,
+            batch_bytes: 0,
+            building: None,
+            merges,
+            recounted,
         }
     }
 
-    /// Indexes a key as it is now, or removes it. Returns about the nanoseconds that this took.
+    /// All but the batch.
+    pub fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.snapshot
+    }
+
+    /// Takes a key as it is now, or removes it. Returns about the nanoseconds that this took, with reading the key.
     pub fn update(&mut self, partition: PartitionId, key: &[u8], document: Option<Extracted>) -> usize {
-        let known = self.id(partition, key);
-        let mut cost = DOCUMENT_COST;
-        if let Some(id) = known {
-            self.set_due(id, document.as_ref().and_then(|it| it.due_at));
-            if document.as_ref().is_some_and(|it| it.digest == self.entry(id).digest) {
-                return cost;
+        assert!(!self.is_building(), "the batch would overwrite this newer version");
+        let (slot, name) = (self.slot(partition, key), (Box::from(key), partition));
+        let cost = UPDATE_COST + document.as_ref().map_or(0, |it| it.bytes / 4);
+        self.batch.remove(&name);
+        slot.into_iter().for_each(|slot| self.set_due(slot, document.as_ref().and_then(|it| it.due_at)));
+        match (slot, document) {
+            (Some(slot), None) => return cost + self.remove(slot),
+            (_, Some(document)) if !self.has(partition, key, &document) => {
+                self.batch_bytes += key.len() + document.bytes;
+                self.batch.insert(name, document);
             }
-            cost += self.unindex(id);
-        }
-        match (known, document) {
-            (_, Some(document)) => {
-                let id = known.unwrap_or_else(|| self.add_entry(partition, key));
-                self.set_due(id, document.due_at);
-                cost += self.index(id, document);
-            }
-            (Some(id), None) => self.remove_entry(id),
-            (None, None) => {}
+            _ => {}
         }
         cost
     }
 
-    /// Whether it has the key with just this content.
+    /// Whether its snapshot has the key with just this content.
     pub fn has(&self, partition: PartitionId, key: &[u8], document: &Extracted) -> bool {
-        self.id(partition, key).is_some_and(|id| self.entry(id).digest == document.digest)
+        self.slot(partition, key)
+            .is_some_and(|slot| self.snapshot.record(self.place(slot)).digest == document.digest)
     }
 
-    /// The partitions whose [`Index::counts`] have changed since the last call.
+    /// Whether [`Index::flush`] has to come before the next update.
+    pub fn is_batch_full(&self) -> bool {
+        self.is_building() || self.batch.len() >= BATCH_DOCUMENTS || self.batch_bytes >= BATCH_BYTES
+    }
+
+    /// Whether it has documents that are not in the snapshot yet.
+    pub fn has_batch(&self) -> bool {
+        self.is_building() || !self.batch.is_empty()
+    }
+
+    fn is_building(&self) -> bool {
+        self.building.is_some()
+    }
+
+    /// Does a slice of the work that takes the batch into the snapshot. True once it is there.
+    pub fn flush(&mut self) -> bool {
+        if !self.batch.is_empty() {
+            let (schema, batch, seed) =
+                (Arc::clone(&self.snapshot.schema), std::mem::take(&mut self.batch), self.seed);
+            self.building =
+                Some(Box::pin(
+                    async move { (build(&schema, &batch, seed, &mut Pace::default()).await, batch) },
+                ));
+        }
+        self.batch_bytes = 0;
+        if let Some((segment, batch)) = self.building.as_mut().and_then(advance) {
+            self.building = None;
+            self.add_built(segment, batch);
+        }
+        !self.is_building()
+    }
+
+    /// Does a slice of merging, if there is any to do. No segment grows beyond `bytes_max` by that, and it takes about
+    /// twice as much meanwhile.
+    pub fn merge(&mut self, bytes_max: u64) -> bool {
+        let has_work = self.merges.begin(&self.snapshot, bytes_max);
+        if let Some((sources, merged)) = self.merges.advance() {
+            self.add_merged(&sources, merged);
+        }
+        has_work
+    }
+
+    /// Links a vector into its graph, which takes a few tenths of a millisecond. False if none waits for that.
+    pub fn link_one(&mut self) -> bool {
+        let waiting = self.snapshot.all_vectors().find(|(_, vectors)| vectors.read().has_unlinked());
+        waiting.map(|(_, vectors)| Vectors::link_one(vectors)).is_some()
+    }
+
+    /// The partitions whose [`Snapshot::counts`] have changed since the last call.
     pub fn take_recounted(&mut self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut self.recounted)
     }
 
-    /// The keys of a partition after this one, in order.
-    pub fn keys_after(&self, partition: PartitionId, key: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let keys = self
-            .parts
-            .get(&partition)
-            .map(|part| part.ids.range::<[u8], _>((key.map_or(Unbounded, Excluded), Unbounded)));
-        keys.into_iter().flatten().map(|(key, _)| &**key)
+    /// Adds one to those.
+    pub fn recount(&mut self, partition: PartitionId) {
+        self.recounted.insert(partition);
     }
 
-    /// A key that has expired by `now`, or has lost a field that way.
-    pub fn first_due(&self, now: Wall) -> Option<(PartitionId, Arc<[u8]>)> {
-        let (_, id) = self.due.first().filter(|(at, _)| *at <= now)?;
-        Some((self.partitions[*id as usize], Arc::clone(&self.entry(*id).key)))
+    /// Numbers for the keys of a partition, which [`Index::key`] takes.
+    pub fn slots_of(&self, partition: PartitionId) -> Vec<u32> {
+        let mut slots: Vec<u32> =
+            self.slots.get(&partition).into_iter().flatten().map(|(_, slot)| *slot).collect();
+        // Their order does not depend on the seed.
+        slots.sort_unstable();
+        slots
     }
 
-    /// Those of one partition.
-    pub fn counts(&self, partition: PartitionId) -> Counts {
-        self.parts.get(&partition).map(|part| part.counts).unwrap_or_default()
+    /// The key that has this number now, if any.
+    pub fn key(&self, slot: u32) -> Option<(PartitionId, Box<[u8]>)> {
+        let place = self.snapshot.place(slot)?;
+        Some((self.snapshot.record(place).partition, self.snapshot.key(place).into()))
     }
 
-    /// Whether [`Index::link_one`] has work.
-    pub fn has_unlinked(&self) -> bool {
-        self.lookups.iter().flat_map(|it| &it.vectors).any(Vectors::has_unlinked)
+    /// The number of a key that has expired by `now`, or has lost a field that way.
+    pub fn first_due(&self, now: Wall) -> Option<u32> {
+        self.due.first().filter(|(at, _)| *at <= now).map(|(_, slot)| *slot)
     }
 
-    /// Links a vector into its graph, which takes a few tenths of a millisecond.
-    pub fn link_one(&mut self) {
-        self.all_vectors().filter(|it| it.has_unlinked()).take(1).for_each(Vectors::link_one);
+    fn place(&self, slot: u32) -> Place {
+        self.snapshot.place(slot).expect("a slot in use has a place")
     }
 
-    #[inline]
-    pub(crate) fn entry(&self, id: u32) -> &Entry {
-        &self.entries[id as usize]
+    fn hash(&self, key: &[u8]) -> u32 {
+        hash64(self.seed, key) as u32
     }
 
-    pub(crate) fn vectors(&self, field: usize) -> &Vectors {
-        self.lookups[field].vectors.as_ref().expect("the parser has checked the kind of the field")
+    fn slot(&self, partition: PartitionId, key: &[u8]) -> Option<u32> {
+        let hash = self.hash(key);
+        let is_it =
+            |(other, slot): &(u32, u32)| *other == hash && self.snapshot.key(self.place(*slot)) == key;
+        self.slots.get(&partition)?.find(mix64(hash.into()), is_it).map(|(_, slot)| *slot)
     }
 
-    fn all_vectors(&mut self) -> impl Iterator<Item = &mut Vectors> {
-        self.lookups.iter_mut().flat_map(|it| &mut it.vectors)
+    fn new_slot(&mut self, partition: PartitionId, key: &[u8]) -> u32 {
+        let (slot, hash) = (self.free.min().unwrap_or(self.slots_len), self.hash(key));
+        self.free.remove(slot);
+        self.slots_len = self.slots_len.max(slot + 1);
+        let slots = self.slots.entry(partition).or_default();
+        slots.insert_unique(mix64(hash.into()), (hash, slot), |(hash, _)| mix64((*hash).into()));
+        slot
     }
 
-    fn id(&self, partition: PartitionId, key: &[u8]) -> Option<u32> {
-        self.parts.get(&partition)?.ids.get(key).copied()
+    fn counts_mut(&mut self, partition: PartitionId) -> &mut Counts {
+        self.recounted.insert(partition);
+        Arc::make_mut(&mut self.snapshot).counts.get_mut(partition.0.into())
     }
 
-    fn charge(&mut self, charges: Charges) {
-        for (id, bytes) in charges {
-            self.part_of(id).counts.bytes += bytes;
-        }
-    }
-
-    fn part_of(&mut self, id: u32) -> &mut Part {
-        self.recounted.insert(self.partitions[id as usize]);
-        self.parts.entry(self.partitions[id as usize]).or_default()
-    }
-
-    fn add_entry(&mut self, partition: PartitionId, key: &[u8]) -> u32 {
-        let key = Arc::<[u8]>::from(key);
-        let entry = Entry {
-            key: Arc::clone(&key),
-            digest: 0,
-            due_at: None,
-            words: 0,
-            bytes: 0,
-            fields: Box::default(),
+    fn set_due(&mut self, slot: u32, due_at: Option<Wall>) {
+        let former = match due_at {
+            Some(at) => self.due_at.insert(slot, at),
+            None => self.due_at.remove(&slot),
         };
-        let id = self.entries.insert(Box::new(entry));
-        self.partitions.resize(self.partitions.len().max(id + 1), partition);
-        self.partitions[id] = partition;
-        self.part_of(id as u32).ids.insert(key, id as u32);
-        id as u32
-    }
-
-    fn remove_entry(&mut self, id: u32) {
-        self.all_vectors().for_each(|vectors| vectors.remove(id));
-        let entry = self.entries.remove(id as usize);
-        self.part_of(id).ids.remove(&entry.key);
-        if self.entries.is_empty() {
-            *self = Index { recounted: self.take_recounted(), ..Index::new(Arc::clone(&self.schema)) };
+        former.into_iter().for_each(|at| _ = self.due.remove(&(at, slot)));
+        self.due.extend(due_at.map(|at| (at, slot)));
+        if former.is_some() != due_at.is_some() {
+            let partition = self.snapshot.record(self.place(slot)).partition;
+            self.counts_mut(partition).bytes += if due_at.is_some() { DUE_BYTES } else { -DUE_BYTES };
         }
     }
 
-    fn set_due(&mut self, id: u32, due_at: Option<Wall>) {
-        if let Some(former) = std::mem::replace(&mut self.entries[id as usize].due_at, due_at) {
-            self.due.remove(&(former, id));
+    /// Returns about the nanoseconds that it took.
+    fn remove(&mut self, slot: u32) -> usize {
+        let place = self.place(slot);
+        let (partition, hash) = (self.snapshot.record(place).partition, self.hash(self.snapshot.key(place)));
+        let slots = self.slots.get_mut(&partition).expect("the key was found there");
+        slots.find_entry(mix64(hash.into()), |it| it.1 == slot).expect("the key was found there").remove();
+        if slots.is_empty() {
+            self.slots.remove(&partition);
+        } else if slots.len() < slots.capacity() / 4 {
+            slots.shrink_to_fit(|(hash, _)| mix64((*hash).into()));
         }
-        self.due.extend(due_at.map(|at| (at, id)));
-    }
-
-    fn index(&mut self, id: u32, document: Extracted) -> usize {
-        let key = Arc::clone(&self.entry(id).key);
-        let mut bytes = DOCUMENT_BYTES + key.len();
-        let fields: Box<[Stored]> = match document.fields {
-            Ok(all) => {
-                self.all.insert(id);
-                all.into_iter()
-                    .enumerate()
-                    .map(|(field, values)| self.index_field(id, field, values, &mut bytes))
-                    .collect()
-            }
-            Err(why) => {
-                self.all_vectors().for_each(|vectors| vectors.remove(id));
-                self.last_failure = Some((key, why));
-                Box::default()
-            }
-        };
-        let texts = fields.iter().zip(&self.schema.fields).filter(|(_, field)| field.weight().is_some());
-        let entry = &mut self.entries[id as usize];
-        entry.words =
-            texts.flat_map(|(stored, _)| stored.terms()).filter(|term| **term != GAP).count() as u32;
-        (entry.digest, entry.fields) = (document.digest, fields);
-        entry.bytes = (bytes + entry.terms_len() * POSTING_BYTES + size_of_val(&*entry.fields)) as u32;
-        let (counts, cost) = (entry.counts(), entry.terms_len() * TERM_COST);
-        self.part_of(id).counts.add(counts, 1);
+        let cost = self.snapshot.all_vectors().map(|(_, vectors)| vectors.write().remove(slot)).sum();
+        self.remove_version(place);
+        Arc::make_mut(&mut self.snapshot).set_place(slot, None);
+        self.free.insert(slot);
+        if self.slots.is_empty() {
+            // The tables by slot give their memory back.
+            self.snapshot = Arc::new(Snapshot::new(Arc::clone(&self.snapshot.schema)));
+            (self.free, self.slots_len, self.merges) = Default::default();
+        }
         cost
     }
 
-    fn index_field(&mut self, id: u32, field: usize, values: Values, bytes: &mut usize) -> Stored {
-        let (Lookup { terms, numbers, vectors }, field) =
-            (&mut self.lookups[field], &self.schema.fields[field]);
-        match vectors {
-            Some(vectors) if values.vector.is_empty() => vectors.remove(id),
-            Some(vectors) => {
-                *bytes += vectors.set(id, values.vector);
-                return Stored::Vector;
+    fn remove_version(&mut self, place: Place) {
+        self.count(place, -1);
+        let snapshot = Arc::make_mut(&mut self.snapshot);
+        if snapshot.last_failure.as_ref().is_some_and(|(key, _)| **key == *snapshot.key(place)) {
+            snapshot.last_failure = None;
+        }
+        let held = &mut snapshot.segments[place.segment as usize];
+        let live = held.as_mut().expect("a place is in a segment of its snapshot");
+        Arc::make_mut(&mut live.documents).remove(place.document);
+        live.len -= 1;
+        live.size -= u64::from(live.segment.records[place.document as usize].size);
+        held.take_if(|live| live.len == 0 && !self.merges.reads(place.segment));
+    }
+
+    /// Adds a document to the counts of its partition, or subtracts it.
+    fn count(&mut self, place: Place, sign: i64) {
+        let (live, record) = (self.snapshot.live(place.segment), *self.snapshot.record(place));
+        let counts = Counts {
+            documents: (!record.has_failed).into(),
+            failures: record.has_failed.into(),
+            words: record.words.into(),
+            length: live.segment.lengths[place.document as usize].into(),
+            bytes: SLOT_BYTES + i64::from(record.vector_bytes) + live.bytes_of(record.size.into()) as i64,
+        };
+        self.counts_mut(record.partition).add(counts, sign);
+    }
+
+    /// Returns its index.
+    fn add_segment(&mut self, live: LiveSegment) -> u32 {
+        let segments = &mut Arc::make_mut(&mut self.snapshot).segments;
+        let at = segments.iter().position(Option::is_none).unwrap_or(segments.len());
+        segments.resize(segments.len().max(at + 1), None);
+        segments[at] = Some(live);
+        at as u32
+    }
+
+    fn add_built(&mut self, mut segment: Segment, batch: Batch) {
+        let known: Vec<_> = batch.keys().map(|(key, partition)| self.slot(*partition, key)).collect();
+        for ((record, ((key, partition), document)), known) in
+            segment.records.iter_mut().zip(&batch).zip(known)
+        {
+            known.into_iter().for_each(|slot| self.remove_version(self.place(slot)));
+            record.slot = known.unwrap_or_else(|| self.new_slot(*partition, key));
+            for (field, vectors) in self.snapshot.all_vectors() {
+                let own = document.values().get(field).map_or(&[][..], |it| &it.vectors);
+                record.vector_bytes += vectors.write().set(record.slot, record.digest, own) as u32;
             }
-            None => {}
         }
-        if !values.numbers.is_empty() {
-            *bytes += values.numbers.len() * NUMBER_BYTES;
-            numbers.extend(values.numbers.iter().map(|number| (ordered(*number), id)));
-            return Stored::Numbers(values.numbers[..].into());
-        }
-        let (mut ids, mut charges) = (Vec::new(), Charges::new());
-        for text in &values.texts {
-            if let FieldKind::Tag { separator } = field.kind {
-                let tags = text
-                    .split(|it| Some(it) == separator)
-                    .map(str::trim)
-                    .filter(|tag| !tag.is_empty() || field.has(INDEX_EMPTY));
-                ids.extend(tags.map(|tag| terms.insert(&field.tag(tag), id, &mut charges)));
-            } else {
-                ids.extend(ids.last().map(|_| GAP));
-                let empty = (text.is_empty() && field.has(INDEX_EMPTY)).then(String::new);
-                ids.extend(
-                    self.schema.words(text).chain(empty).map(|word| terms.insert(&word, id, &mut charges)),
-                );
+        let at = self.add_segment(LiveSegment::new(segment));
+        for (document, ((key, _), extracted)) in (0..).zip(batch) {
+            let place = Place { segment: at, document };
+            let (slot, snapshot) = (self.snapshot.record(place).slot, Arc::make_mut(&mut self.snapshot));
+            snapshot.set_place(slot, Some(place));
+            if let Err(why) = extracted.fields {
+                snapshot.last_failure = Some((key.into(), why.into()));
             }
-        }
-        self.charge(charges);
-        if values.texts.is_empty() { Stored::Missing } else { Stored::Terms(ids[..].into()) }
-    }
-
-    /// Leaves its vectors, which may be unchanged.
-    fn unindex(&mut self, id: u32) -> usize {
-        let entry = &self.entries[id as usize];
-        let (counts, mut cost) = (entry.counts(), entry.terms_len() * TERM_COST);
-        let mut charges = Charges::new();
-        for (stored, lookup) in entry.fields.iter().zip(&mut self.lookups) {
-            stored.terms().iter().for_each(|term| lookup.terms.remove(*term, id, &mut charges));
-            stored.numbers().iter().for_each(|number| _ = lookup.numbers.remove(&(ordered(*number), id)));
-            cost += lookup.vectors.as_ref().map_or(0, |vectors| vectors.removal_cost(id));
-        }
-        self.last_failure.take_if(|(key, _)| *key == entry.key);
-        self.all.remove(id);
-        self.charge(charges);
-        self.part_of(id).counts.add(counts, -1);
-        cost
-    }
-}
-
-impl Entry {
-    fn terms_len(&self) -> usize {
-        self.fields.iter().map(|stored| stored.terms().len()).sum()
-    }
-
-    fn counts(&self) -> Counts {
-        let has_failed = self.fields.is_empty();
-        Counts {
-            documents: (!has_failed).into(),
-            failures: has_failed.into(),
-            words: self.words.into(),
-            bytes: self.bytes.into(),
+            self.count(place, 1);
+            self.set_due(slot, extracted.due_at);
         }
     }
-}
 
-/// An integer with the order of the number.
-pub(crate) fn ordered(number: f64) -> i64 {
-    let bits = (number + 0.0).to_bits().cast_signed();
-    if bits < 0 { bits ^ i64::MAX } else { bits }
+    /// Documents that were removed during the merge are removed from its result.
+    fn add_merged(&mut self, sources: &[u32], Merged { segment, origins }: Merged) {
+        let snapshot = Arc::make_mut(&mut self.snapshot);
+        let former: Vec<_> = sources.iter().filter_map(|at| snapshot.segments[*at as usize].take()).collect();
+        let (mut live, at) = (LiveSegment::new(segment), sources[0]);
+        let mut is_recounted = Vec::new();
+        for (document, (source, before)) in (0..).zip(origins) {
+            let (record, source) = (live.segment.records[document as usize], &former[source as usize]);
+            if !source.documents.contains(before) {
+                Arc::make_mut(&mut live.documents).remove(document);
+                (live.len, live.size) = (live.len - 1, live.size - u64::from(record.size));
+                continue;
+            }
+            snapshot.set_place(record.slot, Some(Place { segment: at, document }));
+            let (partition, size) = (usize::from(record.partition.0), record.size.into());
+            snapshot.counts.get_mut(partition).bytes +=
+                live.bytes_of(size) as i64 - source.bytes_of(size) as i64;
+            is_recounted.resize(is_recounted.len().max(partition + 1), false);
+            is_recounted[partition] = true;
+        }
+        self.recounted.extend((0..).zip(is_recounted).filter(|it| it.1).map(|(id, _)| PartitionId(id)));
+        snapshot.segments[at as usize] = Some(live).filter(|live| live.len > 0);
+    }
 }

@@ -1,7 +1,9 @@
 //! `FT.INFO`. Clients rebuild their schemas from it, so names and order are Redis's.
 
-use crate::cell::{Cell, Partial, format_number};
+use crate::cell::{Cell, format_number};
+use crate::partial::Partial;
 use crate::schema::{Field, FieldKind, Schema};
+use crate::text::Language;
 use protocol::{Reply, Value, Version};
 
 const MEGABYTE: f64 = (1 << 20) as f64;
@@ -15,6 +17,8 @@ pub struct Counts {
     pub failures: i64,
     /// Their words.
     pub words: i64,
+    /// The same, each with the weight of its field.
+    pub length: f64,
     /// Their memory in the index.
     pub bytes: i64,
 }
@@ -24,6 +28,7 @@ impl Counts {
         self.documents += sign * other.documents;
         self.failures += sign * other.failures;
         self.words += sign * other.words;
+        self.length += sign as f64 * other.length;
         self.bytes += sign * other.bytes;
     }
 }
@@ -41,14 +46,20 @@ pub fn reply_info(name: &[u8], schema: &Schema, found: &Partial, library: &[u8],
     let version = reply.version();
     let texts = |all: &mut dyn Iterator<Item = &String>| Value::Array(all.map(|it| text(it)).collect());
     let failure = |at| match found.rows.first().and_then(|row| row.get(at)) {
-        Some(Cell::Text(bytes)) => Value::Bulk(bytes.clone()),
+        Some(Cell::Text(bytes)) => Value::Bulk(bytes.to_vec()),
         _ => text("N/A"),
     };
-    let definition = vec![
+    let mut definition = vec![
         ("key_type", text(if schema.is_json { "JSON" } else { "HASH" })),
         ("prefixes", texts(&mut schema.prefixes.iter())),
-        ("default_score", number(schema.score, version)),
     ];
+    definition.extend(schema.filter.as_ref().map(|it| ("filter", text(&it.text))));
+    definition.extend(
+        (schema.language != Language::ENGLISH).then(|| ("default_language", text(&schema.language.name()))),
+    );
+    definition.extend(schema.language_path.as_ref().map(|it| ("language_field", text(it))));
+    definition.push(("default_score", number(schema.score, version)));
+    definition.extend(schema.score_path.as_ref().map(|it| ("score_field", text(it))));
     let errors = vec![
         ("indexing failures", Value::Integer(failures as i64)),
         ("last indexing error", failure(1)),
@@ -56,7 +67,7 @@ pub fn reply_info(name: &[u8], schema: &Schema, found: &Partial, library: &[u8],
     ];
     let mut all = vec![
         ("index_name", Value::Bulk(name.to_vec())),
-        ("index_options", Value::Array(Vec::new())),
+        ("index_options", Value::Array(schema.hints.iter().copied().map(text).collect())),
         (
             "index_definition",
             if library.starts_with(REDISVL) {
@@ -89,6 +100,7 @@ fn attribute(field: &Field, version: Version) -> Value {
             pairs.extend([("type", text("TAG")), ("SEPARATOR", text(&String::from_iter(separator)))]);
         }
         FieldKind::Numeric => pairs.push(("type", text("NUMERIC"))),
+        FieldKind::Geo => pairs.push(("type", text("GEO"))),
         FieldKind::Vector(vector) => {
             pairs.extend([
                 ("type", text("VECTOR")),

@@ -3,6 +3,13 @@
 use crate::Result;
 use crate::arguments::unsupported;
 use rust_stemmers::{Algorithm, Stemmer};
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// A term that stands where each text field begins and ends. It is no UTF-8, and so sorts after all words.
+pub(crate) const BOUNDS_TERM: &[u8] = b"\xfe";
+/// Likewise the first byte of a [`stem_term`].
+pub(crate) const STEM_MARK: u8 = 0xff;
 
 pub(crate) const STOP_WORDS: &str = "a is the an and are as at be but by for if in into it no not of on or such that their then there these they this to was will with";
 
@@ -10,6 +17,10 @@ pub(crate) fn is_word_char(character: char) -> bool {
     character == '_'
         || character.is_ascii_alphanumeric()
         || !character.is_ascii() && !character.is_whitespace()
+}
+
+pub(crate) fn begins_word(character: char) -> bool {
+    character == '\\' || is_word_char(character)
 }
 
 /// Takes the word that `rest` begins with, without its backslashes.
@@ -34,12 +45,44 @@ fn take_while(rest: &mut &str, belongs: impl Fn(char) -> bool) -> String {
     }
 }
 
+/// Reads the words of a text.
+pub(crate) struct Words<'a> {
+    text: &'a str,
+    at: usize,
+    word: String,
+}
+
+impl<'a> Words<'a> {
+    pub(crate) fn new(text: &'a str) -> Words<'a> {
+        Words { text, at: 0, word: String::new() }
+    }
+
+    /// In lower case, and where it stands.
+    pub(crate) fn next_word(&mut self) -> Option<(&str, Range<usize>)> {
+        let start = self.at + self.text[self.at..].find(begins_word)?;
+        let mut rest = &self.text[start..];
+        let plain = rest.bytes().take_while(|it| it.is_ascii_alphanumeric() || *it == b'_').count();
+        if rest[plain..].starts_with(begins_word) {
+            self.word = take_word(&mut rest).to_lowercase();
+        } else {
+            self.word.replace_range(.., &rest[..plain]);
+            self.word.make_ascii_lowercase();
+            rest = &rest[plain..];
+        }
+        self.at = self.text.len() - rest.len();
+        (!self.word.is_empty()).then_some((&self.word, start..self.at))
+    }
+}
+
 /// The words in lower case.
-pub(crate) fn words(mut rest: &str) -> impl Iterator<Item = String> {
-    std::iter::from_fn(move || {
-        rest = rest.trim_start_matches(|character| character != '\\' && !is_word_char(character));
-        Some(take_word(&mut rest).to_lowercase()).filter(|word| !word.is_empty())
-    })
+pub(crate) fn words(text: &str) -> impl Iterator<Item = String> {
+    let mut words = Words::new(text);
+    std::iter::from_fn(move || Some(words.next_word()?.0.to_owned()))
+}
+
+/// The term for the words that have this stem and differ from it.
+pub(crate) fn stem_term(stem: &str) -> Vec<u8> {
+    [&[STEM_MARK], stem.as_bytes()].concat()
 }
 
 /// Decides which words have the same stem.
@@ -59,11 +102,13 @@ impl Language {
         found.map_or_else(|| unsupported("language", name), |it| Ok(Language(it)))
     }
 
-    /// A hash of a word's stem.
-    pub(crate) fn stem(self, word: &str) -> u64 {
+    pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
         /// No longer word has a stem, and the stemmers may take quadratic time.
         const BYTES_MAX: usize = 128;
-        let stem = if word.len() > BYTES_MAX { word.into() } else { Stemmer::create(self.0).stem(word) };
-        stdx::hash::hash64(0, stem.as_bytes())
+        if word.len() > BYTES_MAX { word.into() } else { Stemmer::create(self.0).stem(word) }
+    }
+
+    pub(crate) fn name(self) -> String {
+        format!("{:?}", self.0).to_lowercase()
     }
 }

@@ -4,7 +4,8 @@ mod distance;
 mod field;
 mod graph;
 mod point;
+mod vectors;
 
-pub(crate) use self::field::{EF_MAX, VectorField};
-pub(crate) use self::graph::Vectors;
-pub(crate) use self::point::Point;
+pub(crate) use self::field::{EF_MAX, Vector, VectorField};
+pub(crate) use self::point::{Estimate, Point};
+pub(crate) use self::vectors::Vectors;

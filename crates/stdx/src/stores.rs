@@ -164,6 +164,20 @@ pub struct IndexDefinition {
     pub name: String,
     /// Those of `FT.CREATE` after the name.
     pub arguments: Vec<String>,
+    /// Its other names, in order. New in release 0.3.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
+}
+
+/// What `FT.ALIASADD`, `FT.ALIASUPDATE` or `FT.ALIASDEL` asks for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AliasChange {
+    /// The name.
+    pub alias: String,
+    /// The id of the index that has it.
+    pub from: Option<u64>,
+    /// That of the one that gets it.
+    pub to: Option<u64>,
 }
 
 /// What a client or a node's configuration asks for.
@@ -183,6 +197,10 @@ pub enum StoreRequest {
     DropIndexes(Vec<u64>),
     /// `PLACEMENT SET` with the prefix and its parts, or `PLACEMENT DEL` without those. New in release 0.3.0.
     SetPrefixRule(String, Option<u8>),
+    /// `FT.ALTER`: the index with this id gets further arguments, and a new id. New in release 0.3.0.
+    AlterIndex(u64, Vec<String>),
+    /// New in release 0.3.0.
+    MoveAlias(AliasChange),
 }
 
 impl StoreRequest {
@@ -306,12 +324,22 @@ impl Stores {
         &self.indexes
     }
 
-    /// The id of the index of this name.
+    /// The id of the index with this name or alias.
     pub fn index_named(&self, db: u8, name: &[u8]) -> Option<u64> {
-        self.indexes
-            .iter()
-            .find(|(_, index)| index.db == db && index.name.as_bytes() == name)
-            .map(|(id, _)| *id)
+        let has_it = |index: &IndexDefinition| {
+            index.aliases.iter().chain([&index.name]).any(|it| it.as_bytes() == name)
+        };
+        self.indexes.iter().find(|(_, index)| index.db == db && has_it(index)).map(|(id, _)| *id)
+    }
+
+    /// Makes the change, as far as its indexes exist.
+    pub fn move_alias(&mut self, AliasChange { alias, from, to }: &AliasChange) {
+        if let Some(index) = from.and_then(|id| self.indexes.get_mut(&id)) {
+            index.aliases.retain(|it| it != alias);
+        }
+        if let Some(index) = to.and_then(|id| self.indexes.get_mut(&id)) {
+            index.aliases.insert(index.aliases.partition_point(|it| it < alias), alias.clone());
+        }
     }
 
     /// Adds an index, under the present version.

@@ -95,8 +95,9 @@ pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
 pub use partition::uses::CopiedUses;
 pub use partition::{
-    Coldness, Encoding, HashRange, Hidden, IndexChanges, IndexedKeys, LongValue, Moved, Obstacle, PLACE_END,
-    Partition, Probed, Reached, Reader, Reading, Receiver, Swept, Walked, Wanted, get_many,
+    Coldness, Encoding, HashRange, Hidden, IndexChanges, IndexNews, IndexTable, IndexedKeys, LongValue,
+    Moved, Obstacle, PLACE_END, Partition, Probed, Reached, Reader, Reading, Receiver, Swept, Walked, Wanted,
+    get_many,
 };
 pub use room::Room;
 pub use set::SetRef;

@@ -43,7 +43,7 @@ pub use self::checkpoint::{Encoding, Reached};
 pub use self::compression::{Coldness, LongValue, Walked};
 use self::eviction_hooks::Hooks;
 pub use self::hash_range::{HashRange, PLACE_END};
-pub use self::indexed::{IndexChanges, IndexedKeys};
+pub use self::indexed::{IndexChanges, IndexNews, IndexTable, IndexedKeys};
 pub use self::invalidation::Swept;
 pub use self::lookup::Reader;
 pub use self::moved::Moved;
@@ -118,7 +118,7 @@ pub struct Partition {
     incoming: Option<Box<loading::Incoming>>,
     outgoing: loading::Outgoing,
     checkpoints: Vec<Checkpoint>,
-    indexed: Vec<indexed::Indexed>,
+    indexed: indexed::Indexes,
     /// Numbers invalidations, labels and the versions of probes.
     serial: u64,
     probes: Option<Box<probes::Probes>>,
@@ -137,7 +137,7 @@ impl Partition {
             cache_leases: CacheLeases::default(),
             tag_writes: Arc::default(),
             room: None,
-            indexed: Vec::new(),
+            indexed: indexed::Indexes::default(),
             compression: None,
             hooks: Hooks::default(),
             has_default_ttls: false,

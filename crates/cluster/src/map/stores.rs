@@ -20,8 +20,11 @@ use super::{ClusterMap, LEAP, Refusal};
 
 /// Results that are kept for their proposers, and to recognise a proposal that comes twice.
 const RESULTS_KEPT: usize = 256;
-/// Most search indexes. Each write of a key is tested against all of its database.
-const INDEXES_MAX: usize = 256;
+/// Most search indexes, also as release 0.2.0 has it; most bytes of their definitions; and most aliases.
+const INDEXES_MAX: usize = 4_096;
+const INDEXES_MAX_AT_LEVEL_8: usize = 256;
+const DEFINITIONS_BYTES_MAX: usize = 16 << 20;
+const ALIASES_MAX: usize = 4_096;
 
 /// An entry of the Raft log that concerns stores.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -80,6 +83,10 @@ pub enum StoreError {
     UnknownPrefix(String),
     /// The cluster has as many prefix rules as it may.
     TooManyPrefixes,
+    /// The index or alias is no longer as it was when the request was made.
+    IndexChanged,
+    /// The cluster has as many aliases as it may.
+    TooManyAliases,
 }
 
 impl fmt::Display for StoreError {
@@ -93,7 +100,14 @@ impl fmt::Display for StoreError {
                  free; drop a store, or name a database with DB"
             ),
             StoreError::IndexExists => f.write_str("Index already exists"),
-            StoreError::TooManyIndexes => write!(f, "ERR a cluster may have {INDEXES_MAX} indexes"),
+            StoreError::TooManyIndexes => write!(
+                f,
+                "ERR a cluster may have {INDEXES_MAX} indexes, whose definitions have {DEFINITIONS_BYTES_MAX} bytes; during an upgrade from 0.2.0, {INDEXES_MAX_AT_LEVEL_8}"
+            ),
+            StoreError::TooManyAliases => write!(f, "ERR a cluster may have {ALIASES_MAX} aliases"),
+            StoreError::IndexChanged => {
+                f.write_str("TRYAGAIN Another client has just changed that index or alias")
+            }
             StoreError::IsDefault => write!(f, "ERR the store '{DEFAULT_STORE}' cannot be dropped"),
             StoreError::HasKeys(db) => {
                 write!(f, "ERR database {db} has keys: PLACEMENT can change only after FLUSHDB")
@@ -184,13 +198,50 @@ impl StoreTable {
         stores
     }
 
-    fn create_index(&mut self, index: &stdx::stores::IndexDefinition) -> Result<(), StoreError> {
+    fn create_index(
+        &mut self,
+        index: &stdx::stores::IndexDefinition,
+        len_max: usize,
+    ) -> Result<(), StoreError> {
         if self.stores.index_named(index.db, index.name.as_bytes()).is_some() {
             return Err(StoreError::IndexExists);
-        } else if self.stores.indexes().len() >= INDEXES_MAX {
+        } else if self.stores.indexes().len() >= len_max || !self.has_room_for(&index.arguments) {
             return Err(StoreError::TooManyIndexes);
         }
         self.edit().add_index(index.clone());
+        Ok(())
+    }
+
+    /// The indexes of release 0.2.0 always have.
+    fn has_room_for(&self, arguments: &[String]) -> bool {
+        let all = self.stores.indexes().values().flat_map(|it| &it.arguments).chain(arguments);
+        all.map(String::len).sum::<usize>() <= DEFINITIONS_BYTES_MAX
+    }
+
+    fn alter_index(&mut self, id: u64, added: &[String]) -> Result<(), StoreError> {
+        let mut index = self.stores.indexes().get(&id).ok_or(StoreError::IndexChanged)?.clone();
+        if !self.has_room_for(added) {
+            return Err(StoreError::TooManyIndexes);
+        }
+        index.arguments.extend_from_slice(added);
+        let stores = self.edit();
+        stores.remove_indexes(&[id]);
+        stores.add_index(index);
+        Ok(())
+    }
+
+    fn move_alias(&mut self, change: &stdx::stores::AliasChange) -> Result<(), StoreError> {
+        let indexes = self.stores.indexes();
+        let index =
+            change.to.or(change.from).and_then(|id| indexes.get(&id)).ok_or(StoreError::IndexChanged)?;
+        if self.stores.index_named(index.db, change.alias.as_bytes()) != change.from {
+            return Err(StoreError::IndexChanged);
+        } else if change.from.is_none()
+            && indexes.values().map(|it| it.aliases.len()).sum::<usize>() >= ALIASES_MAX
+        {
+            return Err(StoreError::TooManyAliases);
+        }
+        self.edit().move_alias(change);
         Ok(())
     }
 
@@ -331,7 +382,13 @@ impl ClusterMap {
                 let store = named(name)?.clone();
                 self.put_store(ticket, Store { rules: store.rules.with(changes), ..store })
             }
-            StoreRequest::CreateIndex(index) => self.store_table.create_index(index),
+            StoreRequest::CreateIndex(index) => {
+                let is_upgraded = self.feature_level() >= super::FeatureLevel::V0_3;
+                self.store_table
+                    .create_index(index, if is_upgraded { INDEXES_MAX } else { INDEXES_MAX_AT_LEVEL_8 })
+            }
+            StoreRequest::AlterIndex(id, added) => self.store_table.alter_index(*id, added),
+            StoreRequest::MoveAlias(change) => self.store_table.move_alias(change),
             StoreRequest::DropIndexes(ids) => {
                 self.store_table.edit().remove_indexes(ids);
                 Ok(())

@@ -8,6 +8,9 @@ use store::json::Json;
 use store::json::text::compact;
 use store::{EntryRef, HashRef, ValueRef};
 
+/// A recursive path gives each part of a document many times.
+const ARRAY_BYTES_MAX: usize = 64 << 20;
+
 /// Whether the key has the type that the schema is for.
 pub fn has_type_of(entry: EntryRef<'_>, schema: &Schema) -> bool {
     entry.type_name() == if schema.is_json { "ReJSON-RL" } else { "hash" }
@@ -73,6 +76,7 @@ impl Document for JsonDocument<'_> {
             for value in values {
                 match value {
                     Json::Array(elements) => {
+                        visit(Scalar::Array);
                         elements.iter().filter_map(|(_, it)| scalar(it)).for_each(&mut *visit);
                     }
                     other => scalar(*other).into_iter().for_each(&mut *visit),
@@ -88,6 +92,21 @@ impl Document for JsonDocument<'_> {
             // As in Redis.
             Some(Json::Bool(is_true)) => Ok(Some(vec![b'0' + u8::from(*is_true)])),
             Some(other) => compact(*other).map(Some).map_err(|error| error.0),
+        })?
+    }
+
+    fn texts(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        self.select(path, |values| {
+            let mut out = Vec::new();
+            for value in values {
+                out.push(if out.is_empty() { b'[' } else { b',' });
+                out.append(&mut compact(*value).map_err(|error| error.0)?);
+                if out.len() > ARRAY_BYTES_MAX {
+                    return Err(format!("the values at a path may have {ARRAY_BYTES_MAX} bytes"));
+                }
+            }
+            out.push(b']');
+            Ok(Some(out).filter(|_| !values.is_empty()))
         })?
     }
 

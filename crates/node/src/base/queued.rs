@@ -1,6 +1,7 @@
 //! A command that waits for its EXEC.
 
 use super::Argv;
+use commands::table::SearchOp;
 use commands::{Command, Properties, Run};
 
 /// A queued command of a transaction.
@@ -12,9 +13,14 @@ pub(crate) struct Queued {
 }
 
 impl Queued {
-    /// Whether it creates, changes or drops a store or an index.
+    /// Whether it creates, changes or drops a store.
     pub(crate) fn changes_store(&self) -> bool {
         matches!(self.command.run, Run::Agree(_)) && self.command.has(Properties::NEEDS_STORES)
-            || matches!(self.command.run, Run::Search(_)) && self.command.flags.has(commands::Flags::WRITE)
+    }
+
+    /// Whether it may need the locks of any key.
+    pub(crate) fn waits_for_transactions(&self) -> bool {
+        let has_option = || self.argv.iter().nth(2).is_some_and(|it| !it.is_empty());
+        self.changes_store() || matches!(self.command.run, Run::Search(SearchOp::Drop)) && has_option()
     }
 }

@@ -1,5 +1,8 @@
 //! A primary's share of a search, as a job that runs in steps and holds no lock between them.
 
+mod own_writes;
+
+use self::own_writes::Written;
 use crate::base::TransactionId;
 use crate::execute::{Executed, Executor};
 use crate::memory::usage::Usage;
@@ -8,16 +11,20 @@ use crate::search::wire::Phase;
 use crate::search::{LiveIndex, NotYet};
 use crate::wire::Route;
 use commands::acl::FoundKeys;
-use search::{Document, Keys, Pace, Partial, Request, Share};
-use std::pin::Pin;
+use search::{Context, Document, Job, Keys, Pace, Partial, Request, Share};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use stdx::{Clock, Mono, PartitionId};
 
+/// A search may take this share of `forward-timeout-ms`: after half, a peer's request would be returned.
+pub(crate) const TIME_SHARE: f64 = 0.4;
+/// The client's node asks again after an error with these words, also of release 0.2.0.
+pub(crate) const BEING_BUILT: &str = "the index is being built";
 /// `FT.INFO` helps with indexing for so long, and then reports the progress.
 const INFO_WAIT_MAX: Duration = Duration::from_millis(50);
+/// The searches in line are all tried again within this time.
+const GIVING_UP_TIME: Duration = Duration::from_millis(20);
 /// A result may take this share of `maxmemory`, within these bounds.
 const RESULT_SHARE: u64 = 16;
 const RESULT_BYTES_MIN: u64 = 8 << 20;
@@ -37,10 +44,14 @@ pub(crate) struct Search {
     pub(crate) locks: Arc<PartitionLocks>,
     pub(crate) index: Arc<LiveIndex>,
     pub(crate) routes: Vec<Route>,
+    /// See [`partitions_of`].
+    pub(crate) partitions: Vec<bool>,
+    pub(crate) seed: u64,
     pub(crate) phase: Phase,
     /// `None` for `FT.INFO`.
     pub(crate) request: Option<Request>,
-    pub(crate) statistics: Option<Partial>,
+    pub(crate) context: Context,
+    pub(crate) transaction: Option<TransactionId>,
     pub(crate) allowed: Option<FoundKeys>,
     pub(crate) touch: bool,
     /// Transactions that were prepared when it began. Their clients may have their replies already.
@@ -55,13 +66,16 @@ pub(crate) struct Status {
     is_waiting: AtomicBool,
     /// The index is up to date.
     has_begun: AtomicBool,
+    /// That has taken a good part of its time.
+    has_waited: AtomicBool,
 }
 
 pub(crate) struct SearchJob {
     pub(crate) search: Arc<Search>,
     /// Until it has a result.
-    running: Option<Pin<Box<dyn Future<Output = search::Result<Partial>> + Send>>>,
-    pub(crate) result: Option<search::Result<Partial>>,
+    running: Option<Job<'static, search::Result<Vec<u8>>>>,
+    /// An encoded [`Partial`].
+    pub(crate) result: Option<search::Result<Vec<u8>>>,
     pub(crate) began: Mono,
     time_max: Duration,
 }
@@ -72,8 +86,9 @@ impl SearchJob {
         let time_max =
             search.request.as_ref().and_then(|it| it.timeout).map_or(time_max, |own| own.min(time_max));
         let search = Arc::new(search);
+        let found = Arc::clone(&search).run(time_max);
         SearchJob {
-            running: Some(Box::pin(Arc::clone(&search).run())),
+            running: Some(Box::pin(async { Ok(found.await?.encode(&mut Pace::default()).await) })),
             search,
             result: None,
             began: now,
@@ -85,28 +100,25 @@ impl SearchJob {
     pub(crate) fn advance(&mut self, now: Mono) -> bool {
         let Some(running) = &mut self.running else { return false };
         self.search.status.is_waiting.store(false, Relaxed);
-        self.result = Some(match running.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(result) => result,
-            Poll::Pending if now.since(self.began) < self.time_max => return false,
-            Poll::Pending => {
-                let progress = self.search.index.progress();
-                let is_behind = !self.search.status.has_begun.load(Relaxed) && progress < 1.0;
-                let cause = if is_behind && self.search.index.lacks_room() {
-                    ": the index does not fit in maxmemory; raise that, delete keys, or drop the index"
-                        .to_owned()
-                } else if is_behind {
-                    format!(
-                        ": the index is being built ({:.0}% at one node), see FT.INFO",
-                        (100.0 * progress).floor()
-                    )
-                } else {
-                    String::new()
-                };
-                Err(format!("Timeout limit was reached after {} ms{cause}", self.time_max.as_millis()))
+        let Search { index, partitions, status, .. } = &*self.search;
+        self.result = Some(match search::advance(running) {
+            Some(result) => result,
+            None if now.since(self.began) < self.time_max => return false,
+            None if status.has_waited.load(Relaxed)
+                || !self.has_begun() && index.progress(partitions) < 1.0 =>
+            {
+                *index.giving_up_until.lock() = now + GIVING_UP_TIME;
+                Err(timed_out_waiting(index, partitions, self.time_max))
             }
+            None => Err(timed_out(self.time_max)),
         });
         self.running = None;
         true
+    }
+
+    /// Whether the index is up to date for it.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.search.status.has_begun.load(Relaxed)
     }
 
     /// Whether another step would do work.
@@ -115,34 +127,64 @@ impl SearchJob {
     }
 }
 
+/// The error of a request that has taken so long, without its code.
+pub(crate) fn timed_out(time: Duration) -> String {
+    format!("Timeout limit was reached after {} ms", time.as_millis())
+}
+
+/// The same for one that has waited for the index of these partitions.
+pub(crate) fn timed_out_waiting(index: &LiveIndex, partitions: &[bool], time: Duration) -> String {
+    let cause = match index.lacks_room() {
+        true => "the index does not fit in maxmemory; raise that, delete keys, or drop the index".to_owned(),
+        false => format!(
+            "{BEING_BUILT} ({:.0}% at one node), see FT.INFO",
+            (99.9 * index.progress(partitions)).floor()
+        ),
+    };
+    format!("{}: {cause}", timed_out(time))
+}
+
+/// By partition: whether it has one of the routes.
+pub(crate) fn partitions_of(routes: &[Route], locks: &PartitionLocks) -> Vec<bool> {
+    let mut partitions = vec![false; locks.len().into()];
+    for route in routes.iter().filter(|route| route.partition.0 < locks.len()) {
+        partitions[usize::from(route.partition.0)] = true;
+    }
+    partitions
+}
+
 impl Search {
-    async fn run(self: Arc<Search>) -> search::Result<Partial> {
+    async fn run(self: Arc<Search>, time_max: Duration) -> search::Result<Partial> {
         let pace = &mut Pace::default();
         while self.awaits_transaction() {
             self.status.is_waiting.store(true, Relaxed);
             pace.pause().await;
         }
-        let (ticket, began) = (self.index.ticket(self.clock.wall()), self.clock.mono());
-        let (index, built) = loop {
-            match self.index.try_share(ticket) {
-                Ok(index) => break (index, 1.0),
+        let (ticket, began) = (self.index.ticket(&self.partitions, self.clock.wall()), self.clock.mono());
+        let (mut snapshot, built) = loop {
+            match self.index.try_snapshot(ticket) {
+                Ok(snapshot) => break (snapshot, 1.0),
                 Err(_) if self.request.is_none() && self.clock.mono().since(began) > INFO_WAIT_MAX => {
-                    break (self.index.share_now(), self.index.progress().min(0.99));
+                    break (self.index.snapshot_now(), self.index.progress(&self.partitions).min(0.99));
                 }
                 Err(why) => self.status.is_waiting.store(why != NotYet::Behind, Relaxed),
             }
-
+            self.status.has_waited.store(self.clock.mono().since(began) > time_max / 4, Relaxed);
             pace.pause().await;
         };
         self.status.has_begun.store(true, Relaxed);
 
-        let mut partitions = vec![false; self.locks.len().into()];
-        self.routes.iter().for_each(|route| partitions[usize::from(route.partition.0)] = true);
-        let share = Share { index: &index, partitions: &partitions, keys: &*self, bytes_max: self.bytes_max };
+        let mut keys = SearchedKeys { search: &self, written: None };
+        if let Some(id) = self.transaction.filter(|_| self.request.is_some()) {
+            let (with_own_writes, written) = self.with_own_writes(&snapshot, id, pace).await?;
+            (snapshot, keys.written) = (Arc::new(with_own_writes), Some((id, written)));
+        }
+        let Search { ref partitions, bytes_max, seed, .. } = *self;
+        let share = Share { snapshot: &snapshot, partitions, keys: &keys, bytes_max, seed };
         match &self.request {
             None => Ok(share.info(built)),
-            Some(request) if self.phase == Phase::Statistics => Ok(share.statistics(request, pace).await),
-            Some(request) => share.find(request, self.statistics.clone(), pace).await,
+            Some(request) if self.phase == Phase::Statistics => share.statistics(request, pace).await,
+            Some(request) => share.find(request, &self.context, pace).await,
         }
     }
 
@@ -155,22 +197,34 @@ impl Search {
     }
 }
 
-impl Keys for Search {
+struct SearchedKeys<'a> {
+    search: &'a Search,
+    /// By its own transaction.
+    written: Option<(TransactionId, Written)>,
+}
+
+impl Keys for SearchedKeys<'_> {
     fn read(&self, partition: PartitionId, key: &[u8], is_use: bool, visit: &mut dyn FnMut(&dyn Document)) {
-        let store = &self.locks.without_branches(partition).store;
-        let reader =
-            store::Reader { db: self.index.keys.db, touch: is_use && self.touch, now: self.clock.wall() };
-        if let Some(entry) = store.look_up(reader, key, store.hash(key).into()) {
-            commands::search::with_document(entry, &self.index.schema, visit);
+        let Search { index, clock, locks, touch, .. } = self.search;
+        let mut read = |store: &store::Partition| {
+            let reader = store::Reader { db: index.keys.db, touch: is_use && *touch, now: clock.wall() };
+            if let Some(entry) = store.look_up(reader, key, store.hash(key).into()) {
+                commands::search::with_document(entry, &index.schema, visit);
+            }
+        };
+        // Once a transaction is aborted, its keys are as they are committed.
+        let own = self.written.as_ref().filter(|(_, written)| written.contains(key));
+        if own.is_none_or(|(id, _)| self.search.in_branch(partition, *id, &mut read).is_err()) {
+            read(&locks.without_branches(partition).store);
         }
     }
 
     fn is_restricted(&self) -> bool {
-        self.allowed.is_some()
+        self.search.allowed.is_some()
     }
 
     fn allows(&self, key: &[u8]) -> bool {
-        self.allowed.as_ref().is_none_or(|allowed| allowed.allows(key))
+        self.search.allowed.as_ref().is_none_or(|allowed| allowed.allows(key))
     }
 }
 

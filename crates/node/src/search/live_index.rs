@@ -1,111 +1,103 @@
 //! Keeps one index up to date with the partitions.
 //!
-//! A *round* takes the changes of all partitions and reads those keys. A query needs a round that began after it
-//! did. It then shares the index, which changes only while no query has it. No writer of keys waits for either.
+//! What is left to do is a queue of tasks, each for one partition. A query waits for those of its own partitions that
+//! are older than it, and works on them meanwhile. It then takes a snapshot, so the index can go on at once.
 //!
-//! Where any key may be new, as at first, a *scan* of the partition follows. Rounds go on beside it, so that keys
+//! Where any key may be new, as at first, a *scan* of the partition is among them. Other tasks pass it, so that keys
 //! which are evicted for the index leave it at once.
 
 use crate::memory::usage::Usage;
-use crate::partition::{PartitionLocks, State};
+use crate::partition::PartitionLocks;
 use crate::shared::local_node::LocalNode;
 use commands::search::{has_type_of, with_document};
 use parking_lot::Mutex;
-use search::{Extracted, Index, Schema};
-use std::collections::VecDeque;
+use search::{Extracted, Index, Schema, Snapshot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 use stdx::stores::IndexDefinition;
 use stdx::{Mono, PartitionId, Wall};
-use store::{IndexChanges, IndexedKeys};
+use store::{IndexChanges, IndexNews, IndexedKeys};
 
-/// About the nanoseconds of one step, and of listing a batch of keys.
+/// About the nanoseconds of one step, of taking up a task, and of listing a batch of keys.
 const STEP_COST: usize = 400_000;
+const TASK_COST: usize = 1_000;
 const LISTING_COST: usize = 10_000;
 const LISTED_KEYS: usize = 64;
-/// Without queries, a round begins only so often: a key in constant change is read once in each.
-const ROUND_PAUSE: Duration = Duration::from_millis(5);
-/// How soon the background tries again while the index is in use.
+/// Without queries, changes are collected only so often: a key in constant change is read once each time.
+const COLLECTING_PAUSE: Duration = Duration::from_millis(5);
+/// How soon the background tries again while a query works on the index, or while there is no room.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
 /// Scans wait while the node is above `maxmemory` by this share, which lets a full node build again what it had.
 const SCAN_EXCESS_SHARE: u64 = 16;
 /// While it is above by this share, changed keys are left to a scan too.
-const ROUND_EXCESS_SHARE: u64 = 8;
+const CHANGES_EXCESS_SHARE: u64 = 8;
+/// A merge makes no segment larger than this share of `maxmemory`, within these bounds.
+const SEGMENT_SHARE: u64 = 32;
+const SEGMENT_BYTES_MIN: u64 = 256 << 10;
+const SEGMENT_BYTES_MAX: u64 = 64 << 20;
+
+/// What the indexes of a node have in common.
+pub(super) struct Common {
+    pub(super) node: Arc<LocalNode>,
+    pub(super) usage: Arc<Usage>,
+    /// Their sizes together.
+    pub(super) bytes: AtomicI64,
+    pub(super) news: Arc<IndexNews>,
+}
 
 pub(crate) struct LiveIndex {
-    node: Arc<LocalNode>,
-    usage: Arc<Usage>,
+    common: Arc<Common>,
     pub(crate) schema: Arc<Schema>,
     pub(crate) keys: Arc<IndexedKeys>,
-    /// Its size by partition, and the sum over all indexes of the node.
+    /// Its size by partition.
     bytes: Box<[AtomicI64]>,
-    bytes_of_all: Arc<AtomicI64>,
-    /// Locked before any partition.
+    /// Searches that wait in line for it give up until then, since one that had its turn has.
+    pub(crate) giving_up_until: Mutex<Mono>,
+    /// Locked before any partition, and for one step at a time.
     state: Mutex<Indexing>,
 }
 
 struct Indexing {
-    index: Arc<Index>,
-    round: Round,
-    scans: Scans,
-    /// The background has found it in use, so the next query does that step first.
-    is_step_owed: bool,
-    round_at: Mono,
+    index: Index,
+    tasks: Vec<Task>,
+    /// Rises whenever changes are collected.
+    clock: u64,
+    collect_at: Mono,
+    /// The kinds of work take turns in the background.
+    turn: usize,
 }
 
-#[derive(Default)]
-struct Round {
-    begun: u64,
-    ended: u64,
-    /// The most partitions of any round, and those that this one has not come to.
-    len: usize,
-    waiting: Vec<PartitionId>,
-    task: Option<Task>,
-}
-
-/// What is left to do in one partition.
 struct Task {
     partition: PartitionId,
-    keys: Vec<Box<[u8]>>,
-    more: More,
+    /// The clock when its changes were collected; 0 if every query needs it.
+    since: u64,
+    work: Work,
 }
 
-/// If any key may have changed: those that the index has after this one.
-enum More {
-    Indexed(Option<Box<[u8]>>),
-    None,
-}
-
-#[derive(Default)]
-struct Scans {
-    /// Each with the round that has asked for it. Only the first is under way.
-    partitions: VecDeque<(PartitionId, u64)>,
-    /// `None` until that has begun.
-    cursor: Option<u64>,
-    keys: Vec<Box<[u8]>>,
-    /// A key has left the index for lack of memory, so every query needs all scans.
-    has_lost_keys: bool,
-}
-
-impl Scans {
-    fn add(&mut self, partition: PartitionId, round: u64) {
-        if !self.partitions.iter().skip(self.cursor.is_some().into()).any(|(id, _)| *id == partition) {
-            self.partitions.push_back((partition, round));
-        }
-    }
-
-    fn have_ended_for(&self, round: u64) -> bool {
-        self.partitions.front().is_none_or(|(_, of)| *of > round && !self.has_lost_keys)
-    }
+enum Work {
+    /// The partition has changes.
+    Take,
+    Read(Vec<Box<[u8]>>),
+    /// The keys that the index has, by their slots; `None` until they are listed.
+    Recheck(Option<Vec<u32>>),
+    /// The cursor is `None` until it has begun.
+    Scan {
+        cursor: Option<u64>,
+        keys: Vec<Box<[u8]>>,
+    },
+    /// What it has read has yet to reach the snapshot.
+    Flush,
 }
 
 /// What a query has to wait for.
 #[derive(Clone, Copy)]
-pub(crate) struct Ticket {
-    round: u64,
+pub(crate) struct Ticket<'a> {
+    clock: u64,
     wall: Wall,
+    /// By partition: whether it reads that. `None` for all.
+    partitions: Option<&'a [bool]>,
 }
 
 /// Why a query cannot have the index yet.
@@ -113,259 +105,343 @@ pub(crate) struct Ticket {
 pub(crate) enum NotYet {
     /// It has done a step, and there are more.
     Behind,
-    /// Earlier queries have it.
-    InUse,
     /// The node has no memory for the rest.
     NoRoom,
 }
 
 impl LiveIndex {
     pub(super) fn new(
-        node: &Arc<LocalNode>,
-        usage: &Arc<Usage>,
-        bytes_of_all: &Arc<AtomicI64>,
+        common: &Arc<Common>,
+        id: u64,
         definition: &IndexDefinition,
     ) -> Result<LiveIndex, String> {
         let schema =
             Arc::new(Schema::parse(&definition.arguments.iter().map(String::as_bytes).collect::<Vec<_>>())?);
-        let keys =
-            IndexedKeys { db: definition.db, prefixes: schema.prefixes.clone(), changed: Mutex::default() };
-        let index = Arc::new(Index::new(Arc::clone(&schema)));
-        let state = Indexing {
-            index,
-            round: Round::default(),
-            scans: Scans::default(),
-            is_step_owed: false,
-            round_at: Mono(0),
+        let keys = IndexedKeys {
+            id,
+            db: definition.db,
+            prefixes: schema.prefixes.clone(),
+            is_json: schema.is_json,
+            changed: Mutex::default(),
+            news: Arc::clone(&common.news),
         };
+        let index = Index::new(Arc::clone(&schema), stdx::random::entropy_u64());
         Ok(LiveIndex {
-            node: Arc::clone(node),
-            usage: Arc::clone(usage),
+            common: Arc::clone(common),
             schema,
             keys: Arc::new(keys),
-            bytes: node.partition_locks().iter().map(|_| AtomicI64::new(0)).collect(),
-            bytes_of_all: Arc::clone(bytes_of_all),
-            state: Mutex::new(state),
+            bytes: common.node.partition_locks().iter().map(|_| AtomicI64::new(0)).collect(),
+            giving_up_until: Mutex::new(Mono(0)),
+            state: Mutex::new(Indexing { index, tasks: Vec::new(), clock: 1, collect_at: Mono(0), turn: 0 }),
         })
     }
 
-    /// For a query that must see all that the partitions have now.
-    pub(crate) fn ticket(&self, wall: Wall) -> Ticket {
-        let state = self.state.lock();
-        Ticket {
-            round: state.round.begun
-                + u64::from(self.has_changes() && !stdx::planted("search-a-stale-index")),
-            wall,
+    /// For a query that must see all that these partitions have now.
+    pub(crate) fn ticket<'a>(&self, partitions: &'a [bool], wall: Wall) -> Ticket<'a> {
+        let state = &mut *self.state.lock();
+        if !stdx::planted("search-a-stale-index") {
+            self.collect(state);
         }
+        Ticket { clock: state.clock, wall, partitions: Some(partitions) }
     }
 
     /// The index once it is as the ticket asks; until then each call does a step.
-    pub(crate) fn try_share(&self, ticket: Ticket) -> Result<Arc<Index>, NotYet> {
+    pub(crate) fn try_snapshot(&self, ticket: Ticket<'_>) -> Result<Arc<Snapshot>, NotYet> {
         let state = &mut *self.state.lock();
-        if state.is_step_owed || !state.meets(ticket) {
-            self.step(state, ticket)?;
+        if !state.meets(ticket) {
+            self.common.news.add(self.keys.id);
+            let has_worked = self.step(state, ticket, false) || self.step(state, ticket, true);
+            if !state.meets(ticket) {
+                return Err(if has_worked { NotYet::Behind } else { NotYet::NoRoom });
+            }
         }
-        if state.meets(ticket) { Ok(Arc::clone(&state.index)) } else { Err(NotYet::Behind) }
+        Ok(Arc::clone(state.index.snapshot()))
     }
 
     /// The index as it is.
-    pub(crate) fn share_now(&self) -> Arc<Index> {
-        Arc::clone(&self.state.lock().index)
+    pub(crate) fn snapshot_now(&self) -> Arc<Snapshot> {
+        Arc::clone(self.state.lock().index.snapshot())
     }
 
-    /// How far the current round and the scans have come, from 0 to 1.
-    pub(crate) fn progress(&self) -> f64 {
-        let Indexing { round, scans, .. } = &*self.state.lock();
-        let left = round.waiting.len() + usize::from(round.task.is_some()) + scans.partitions.len();
-        let of_scan = scans.cursor.unwrap_or(0) as f64 / f64::from(u32::MAX);
-        (1.0 - (left as f64 - of_scan) / round.len.max(1) as f64).clamp(0.0, 1.0)
+    /// The keys that it has of a partition.
+    pub(crate) fn keys_of(&self, partition: PartitionId) -> Vec<Box<[u8]>> {
+        let index = &self.state.lock().index;
+        index.slots_of(partition).into_iter().filter_map(|slot| Some(index.key(slot)?.1)).collect()
+    }
+
+    /// How far it has come with these partitions, from 0 to 1.
+    pub(crate) fn progress(&self, partitions: &[bool]) -> f64 {
+        let mut left = vec![0.0; partitions.len()];
+        for task in self.state.lock().tasks.iter().filter(|it| partitions[usize::from(it.partition.0)]) {
+            let done = if let Work::Scan { cursor: Some(cursor), .. } = task.work { cursor } else { 0 };
+            left[usize::from(task.partition.0)] = 1.0 - done as f64 / f64::from(u32::MAX);
+        }
+        (1.0 - left.iter().sum::<f64>() / partitions.iter().filter(|it| **it).count().max(1) as f64)
+            .clamp(0.0, 1.0)
+    }
+
+    /// Visits each partition that it has more than so many keys of left to read.
+    pub(super) fn visit_behind(&self, keys_max: usize, mut visit: impl FnMut(PartitionId)) {
+        for Task { partition, work, .. } in &self.state.lock().tasks {
+            match work {
+                Work::Take | Work::Flush => {}
+                Work::Read(keys) if keys.len() <= keys_max => {}
+                _ => visit(*partition),
+            }
+        }
     }
 
     /// Whether it cannot be completed until memory is freed.
     pub(crate) fn lacks_room(&self) -> bool {
-        !self.has_room(SCAN_EXCESS_SHARE) && !self.state.lock().scans.partitions.is_empty()
+        !self.has_room(SCAN_EXCESS_SHARE) && self.state.lock().tasks.iter().any(Task::is_scan)
     }
 
     /// Returns `now` if it has done a step, and a later time if it has to wait.
     pub(super) fn work_in_background(&self, now: Mono) -> Option<Mono> {
         let Some(mut state) = self.state.try_lock() else { return Some(now + BUSY_PAUSE) };
-        let begins = now >= state.round_at && self.has_changes();
-        let ticket =
-            Ticket { round: state.round.begun.max(state.round.ended + u64::from(begins)), wall: Wall(0) };
-        if state.meets(ticket) && !state.index.has_unlinked() {
-            return (now < state.round_at).then_some(state.round_at);
-        } else if begins {
-            state.round_at = now + ROUND_PAUSE;
+        let (state, has_changes) = (&mut *state, !self.keys.changed.lock().is_empty());
+        if has_changes && now >= state.collect_at {
+            self.collect(state);
+            state.collect_at = now + COLLECTING_PAUSE;
         }
-        state.is_step_owed = true;
-        Some(if self.step(&mut state, ticket).is_ok() { now } else { now + BUSY_PAUSE })
+        let ticket = Ticket { clock: u64::MAX, wall: Wall(0), partitions: None };
+        let kinds: [&dyn Fn(&mut Indexing) -> bool; 4] = [
+            &|state| self.step(state, ticket, false),
+            &|state| self.merge(state),
+            &|state| self.step(state, ticket, true),
+            &|state| state.index.link_one(),
+        ];
+        let has_worked = (0..kinds.len()).any(|_| {
+            state.turn = (state.turn + 1) % kinds.len();
+            kinds[state.turn](state)
+        });
+        match has_worked {
+            true => Some(now),
+            false if !state.tasks.is_empty() => Some(now + BUSY_PAUSE),
+            false => has_changes.then_some(state.collect_at),
+        }
     }
 
     /// The indexes together may always take that share: copies, a log or overhead can take a node above its limit first.
     fn has_room(&self, excess_share: u64) -> bool {
-        let limit = self.usage.limit();
-        let excess = self.usage.needed_bytes_with_new_overhead().saturating_sub(limit);
-        limit == 0 || excess.min(self.bytes_of_all.load(Relaxed).max(0) as u64) <= limit / excess_share
+        let Common { usage, bytes, .. } = &*self.common;
+        let excess = usage.needed_bytes_with_new_overhead().saturating_sub(usage.limit());
+        usage.limit() == 0 || excess.min(bytes.load(Relaxed).max(0) as u64) <= usage.limit() / excess_share
     }
 
-    fn has_changes(&self) -> bool {
-        !self.keys.changed.lock().is_empty()
+    fn collect(&self, state: &mut Indexing) {
+        let changed = std::mem::take(&mut *self.keys.changed.lock());
+        state.tasks.extend(changed.into_iter().map(|partition| Task {
+            partition,
+            since: state.clock,
+            work: Work::Take,
+        }));
+        state.clock += 1;
     }
 
-    /// Works towards a ticket, or else on the graphs.
-    fn step(&self, state: &mut Indexing, ticket: Ticket) -> Result<(), NotYet> {
-        let index = Arc::get_mut(&mut state.index).ok_or(NotYet::InUse)?;
-        let locks = &self.node.partition_locks();
-        let mut step = Step {
-            live: self,
-            index,
-            scans: &mut state.scans,
-            has_room: self.has_room(ROUND_EXCESS_SHARE),
-            locks,
-            wall: self.node.clock.wall().max(ticket.wall),
-            cost: 0,
-        };
-        while step.cost < STEP_COST && state.round.ended < ticket.round {
-            step.advance(&mut state.round);
-        }
-        while step.cost < STEP_COST
-            && let Some((partition, key)) = step.index.first_due(ticket.wall)
+    /// Works on the scans that a ticket needs, or else on its other tasks. False if it had nothing to do.
+    fn step(&self, state: &mut Indexing, ticket: Ticket<'_>, scans: bool) -> bool {
+        let is_due = state.index.first_due(ticket.wall).is_some();
+        if !is_due && !state.tasks.iter().any(|it| it.is_scan() == scans && ticket.needs(it))
+            || scans && !self.has_room(SCAN_EXCESS_SHARE)
         {
-            step.read(partition, &key);
+            return false;
         }
-        // Rounds without end must not stop the scans.
-        let (may_scan, cost_max) =
-            (step.has_room && self.has_room(SCAN_EXCESS_SHARE), STEP_COST.max(step.cost + STEP_COST / 4));
-        while may_scan && step.cost < cost_max && step.scan() {}
-        let unfinished = state.round.task.as_ref().map(|task| task.partition);
-        step.index
-            .take_recounted()
-            .into_iter()
-            .filter(|id| Some(*id) != unfinished)
-            .for_each(|id| step.report_bytes(id));
-        if std::mem::take(&mut state.is_step_owed) && step.cost < STEP_COST {
-            step.index.link_one();
+        let (locks, wall) =
+            (&self.common.node.partition_locks(), self.common.node.clock.wall().max(ticket.wall));
+        let mut step =
+            Step { live: self, state, locks, has_room: self.has_room(CHANGES_EXCESS_SHARE), wall, cost: 0 };
+        step.run(ticket, scans);
+        self.report_bytes(state, locks);
+        true
+    }
+
+    fn merge(&self, state: &mut Indexing) -> bool {
+        let limit = Some(self.common.usage.limit()).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        let has_merged =
+            state.index.merge((limit / SEGMENT_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX));
+        if has_merged {
+            self.report_bytes(state, &self.common.node.partition_locks());
         }
-        if step.cost == 0 && !step.scans.have_ended_for(ticket.round) { Err(NotYet::NoRoom) } else { Ok(()) }
+        has_merged
+    }
+
+    /// Not for a partition whose changes it has taken and not worked through: that counts them itself until then.
+    fn report_bytes(&self, Indexing { index, tasks, .. }: &mut Indexing, locks: &PartitionLocks) {
+        for partition in index.take_recounted() {
+            let mut own =
+                tasks.iter().filter(|it| it.partition == partition && !matches!(it.work, Work::Take));
+            let Some(handle) = locks.get(partition).filter(|_| own.clone().all(Task::is_scan)) else {
+                continue;
+            };
+            let (counts, mut state) = (index.snapshot().counts(partition), handle.state.lock());
+            let before = self.bytes[usize::from(partition.0)].swap(counts.bytes, Relaxed);
+            self.common.bytes.fetch_add(counts.bytes - before, Relaxed);
+            state.store.set_index_bytes(
+                &self.keys,
+                counts.bytes,
+                counts.documents + counts.failures,
+                own.next().is_some(),
+            );
+            state.recount_data();
+        }
     }
 }
 
 impl Drop for LiveIndex {
     fn drop(&mut self) {
-        self.bytes_of_all.fetch_sub(self.bytes.iter().map(|it| it.load(Relaxed)).sum(), Relaxed);
+        self.common.bytes.fetch_sub(self.bytes.iter().map(|it| it.load(Relaxed)).sum(), Relaxed);
+    }
+}
+
+impl Task {
+    fn is_scan(&self) -> bool {
+        matches!(self.work, Work::Scan { .. })
+    }
+}
+
+impl Ticket<'_> {
+    fn needs(&self, task: &Task) -> bool {
+        task.since < self.clock && self.partitions.is_none_or(|all| all[usize::from(task.partition.0)])
     }
 }
 
 impl Indexing {
-    fn meets(&self, ticket: Ticket) -> bool {
-        self.round.ended >= ticket.round
-            && self.scans.have_ended_for(ticket.round)
-            && self.index.first_due(ticket.wall).is_none()
+    fn meets(&self, ticket: Ticket<'_>) -> bool {
+        !self.tasks.iter().any(|task| ticket.needs(task)) && self.index.first_due(ticket.wall).is_none()
+    }
+
+    /// One that has not begun stands for a later one of its kind too.
+    fn add(&mut self, partition: PartitionId, since: u64, work: Work) {
+        let is_like = |task: &&mut Task| {
+            let is_new =
+                matches!(task.work, Work::Recheck(None) | Work::Scan { cursor: None, .. } | Work::Flush);
+            is_new
+                && task.partition == partition
+                && std::mem::discriminant(&task.work) == std::mem::discriminant(&work)
+        };
+        match self.tasks.iter_mut().find(is_like) {
+            Some(task) => task.since = task.since.min(since),
+            None => self.tasks.push(Task { partition, since, work }),
+        }
     }
 }
 
 struct Step<'a> {
     live: &'a LiveIndex,
-    index: &'a mut Index,
-    scans: &'a mut Scans,
-    has_room: bool,
+    state: &'a mut Indexing,
     locks: &'a PartitionLocks,
+    has_room: bool,
     wall: Wall,
     cost: usize,
 }
 
 impl Step<'_> {
-    fn advance(&mut self, round: &mut Round) {
-        if let Some(task) = &mut round.task {
-            if let Some(key) = task.keys.pop() {
-                self.read(task.partition, &key);
-            } else if !self.list(task) {
-                self.report_bytes(task.partition);
-                round.task = None;
+    /// It ends with a slice of a flush, once it has read all or the batch is full.
+    fn run(&mut self, ticket: Ticket<'_>, scans: bool) {
+        let is_open =
+            |task: &Task| task.is_scan() == scans && !matches!(task.work, Work::Flush) && ticket.needs(task);
+        let mut at = 0;
+        while !self.state.index.is_batch_full() {
+            if self.cost >= STEP_COST {
+                return;
+            } else if let Some((partition, key)) =
+                self.state.index.first_due(ticket.wall).and_then(|it| self.state.index.key(it))
+            {
+                self.read(partition, &key);
+                self.state.add(partition, 0, Work::Flush);
+                continue;
             }
-        } else if let Some(partition) = round.waiting.pop() {
-            let changes = self.committed(partition).store.take_index_changes(&self.live.keys);
-            round.task = changes.map(|changes| match changes {
-                IndexChanges::Keys(keys) => {
-                    Task { partition, keys: keys.into_iter().collect(), more: More::None }
-                }
-                IndexChanges::All => {
-                    self.scans.add(partition, round.begun);
-                    Task { partition, keys: Vec::new(), more: More::Indexed(None) }
-                }
-            });
-        } else if round.ended < round.begun {
-            round.ended = round.begun;
-        } else {
-            round.waiting = std::mem::take(&mut self.live.keys.changed.lock());
-            (round.begun, round.len) = (round.begun + 1, round.len.max(round.waiting.len()));
+            let Some(skipped) = self.state.tasks[at..].iter().position(is_open) else { break };
+            at += skipped;
+            if !self.advance(at) {
+                break;
+            }
+        }
+        if self.state.index.flush() {
+            let Indexing { index, tasks, .. } = self.state;
+            tasks
+                .extract_if(.., |task| matches!(task.work, Work::Flush))
+                .for_each(|task| index.recount(task.partition));
         }
     }
 
-    /// Gives a task its next keys; false if it has ended.
-    fn list(&self, task: &mut Task) -> bool {
-        let More::Indexed(after) = &task.more else { return false };
-        task.keys
-            .extend(self.index.keys_after(task.partition, after.as_deref()).take(LISTED_KEYS).map(Box::from));
-        task.more = task.keys.last().map_or(More::None, |last| More::Indexed(Some(last.clone())));
-        true
-    }
-
-    /// Advances the first scan; false if there is none.
-    fn scan(&mut self) -> bool {
-        let Some(&(partition, _)) = self.scans.partitions.front() else { return false };
-        if let Some(key) = self.scans.keys.pop() {
-            self.read(partition, &key);
-        } else if self.scans.cursor.take_if(|cursor| *cursor == 0).is_some() {
-            self.scans.partitions.pop_front();
-            self.scans.has_lost_keys &= !self.scans.partitions.is_empty();
-            self.report_bytes(partition);
-        } else {
-            let (LiveIndex { keys, schema, .. }, state) = (self.live, self.locks.without_branches(partition));
-            let next = state.store.scan(
-                keys.db,
-                self.scans.cursor.unwrap_or(0),
-                LISTED_KEYS,
-                self.wall,
-                &mut |key, entry| {
-                    self.scans.keys.extend((keys.has(key) && has_type_of(entry, schema)).then(|| key.into()));
-                },
-            );
-            self.scans.cursor = Some(next);
-            self.cost += LISTING_COST;
-        }
+    /// Does the next thing for a task; false if that needs a flush first.
+    fn advance(&mut self, at: usize) -> bool {
+        let Indexing { index, tasks, .. } = self.state;
+        let Task { partition, since, ref mut work } = tasks[at];
+        let key = match work {
+            Work::Read(keys) | Work::Scan { keys, .. } if !keys.is_empty() => {
+                keys.pop().map(|key| (partition, key))
+            }
+            Work::Recheck(Some(slots)) if !slots.is_empty() => slots.pop().and_then(|slot| index.key(slot)),
+            // Keys in the batch have no slots yet.
+            Work::Recheck(None) if index.has_batch() => return false,
+            Work::Recheck(slots @ None) => {
+                self.cost += TASK_COST + slots.insert(index.slots_of(partition)).len();
+                None
+            }
+            Work::Scan { cursor, keys } if *cursor != Some(0) => {
+                *cursor = Some(self.live.list(
+                    &self.locks.without_branches(partition).store,
+                    cursor.unwrap_or(0),
+                    self.wall,
+                    keys,
+                ));
+                self.cost += LISTING_COST;
+                None
+            }
+            Work::Take => {
+                self.cost += TASK_COST;
+                match self.locks.without_branches(partition).store.take_index_changes(&self.live.keys) {
+                    Some(IndexChanges::Keys(keys)) => *work = Work::Read(keys.into_iter().collect()),
+                    None => *work = Work::Flush,
+                    Some(IndexChanges::All) => {
+                        *work = Work::Flush;
+                        self.state.add(partition, since, Work::Recheck(None));
+                        self.state.add(partition, since, Work::Scan { cursor: None, keys: Vec::new() });
+                    }
+                }
+                None
+            }
+            _ => {
+                *work = Work::Flush;
+                None
+            }
+        };
+        key.into_iter().for_each(|(partition, key)| self.read(partition, &key));
         true
     }
 
     fn read(&mut self, partition: PartitionId, key: &[u8]) {
-        let LiveIndex { keys, schema, .. } = self.live;
-        let (state, mut extracted) = (self.committed(partition), None);
-        if let Some(entry) = state.store.peek(keys.db, key, state.store.hash(key), self.wall) {
-            with_document(entry, schema, &mut |document| extracted = Some(Extracted::of(document, schema)));
+        let mut extracted = self.live.extract(&self.locks.without_branches(partition).store, key, self.wall);
+        if extracted.take_if(|it| !self.has_room && !self.state.index.has(partition, key, it)).is_some() {
+            self.state.add(partition, 0, Work::Scan { cursor: None, keys: Vec::new() });
         }
-        drop(state);
-        if extracted.take_if(|it| !self.has_room && !self.index.has(partition, key, it)).is_some() {
-            self.scans.add(partition, 0);
-            self.scans.has_lost_keys = true;
-        }
-        self.cost += self.index.update(partition, key, extracted);
+        self.cost += self.state.index.update(partition, key, extracted);
+    }
+}
+
+impl LiveIndex {
+    /// Adds some of its keys in a partition, and returns the next cursor.
+    pub(super) fn list(
+        &self,
+        store: &store::Partition,
+        cursor: u64,
+        wall: Wall,
+        found: &mut Vec<Box<[u8]>>,
+    ) -> u64 {
+        store.scan(self.keys.db, cursor, LISTED_KEYS, wall, &mut |key, entry| {
+            found.extend((self.keys.has(key) && has_type_of(entry, &self.schema)).then(|| key.into()));
+        })
     }
 
-    fn report_bytes(&self, partition: PartitionId) {
-        let is_scanning = self.scans.partitions.iter().any(|(id, _)| *id == partition);
-        let (counts, mut state) = (self.index.counts(partition), self.committed(partition));
-        let before = self.live.bytes[usize::from(partition.0)].swap(counts.bytes, Relaxed);
-        self.live.bytes_of_all.fetch_add(counts.bytes - before, Relaxed);
-        state.store.set_index_bytes(
-            &self.live.keys,
-            counts.bytes,
-            counts.documents + counts.failures,
-            is_scanning,
-        );
-        state.recount_data();
-    }
-
-    fn committed(&self, partition: PartitionId) -> parking_lot::MappedMutexGuard<'_, State> {
-        self.locks.without_branches(partition)
+    /// What it would have of a key.
+    pub(super) fn extract(&self, store: &store::Partition, key: &[u8], wall: Wall) -> Option<Extracted> {
+        let (entry, mut extracted) = (store.peek(self.keys.db, key, store.hash(key), wall)?, None);
+        with_document(entry, &self.schema, &mut |document| {
+            extracted = Extracted::of(key, document, &self.schema);
+        });
+        extracted
     }
 }

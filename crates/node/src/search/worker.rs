@@ -3,8 +3,9 @@
 mod execute;
 pub(crate) mod route;
 
-use crate::base::ReplyTo;
-use crate::search::execute::SearchJob;
+use crate::base::{Delivery, ReplyTo};
+use crate::search::LiveIndex;
+use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::Mono;
@@ -13,34 +14,68 @@ use stdx::Mono;
 const JOBS_MAX: usize = 8;
 const WAIT_PERIOD: Duration = Duration::from_millis(1);
 
-/// In the order of their next steps.
+/// Makes a reply of the results of the primaries.
+pub(crate) type MergeJob = search::Job<'static, Vec<u8>>;
+
+/// Each in the order of their next steps.
 #[derive(Default)]
-pub(crate) struct Searches(VecDeque<(ReplyTo, SearchJob)>);
+pub(crate) struct Searches {
+    shares: VecDeque<(ReplyTo, SearchJob)>,
+    /// Each with the time at which it began.
+    merges: VecDeque<(ReplyTo, MergeJob, Mono)>,
+}
 
 impl Searches {
-    pub(crate) fn is_full(&self) -> bool {
-        self.0.iter().filter(|(_, job)| job.result.is_none()).count() >= JOBS_MAX
+    /// Those that wait for another index do not count.
+    pub(crate) fn is_full(&self, index: &LiveIndex) -> bool {
+        let counts = |job: &SearchJob| {
+            job.result.is_none() && (job.has_begun() || std::ptr::eq(&*job.search.index, index))
+        };
+        self.shares.iter().filter(|(_, job)| counts(job)).count() + self.merges.len() >= JOBS_MAX
+    }
+
+    /// Does its first step, and returns the reply if that was all.
+    pub(crate) fn begin_merge(&mut self, mut job: MergeJob, reply_to: ReplyTo, now: Mono) -> Option<Vec<u8>> {
+        let reply = search::advance(&mut job);
+        self.merges.extend(reply.is_none().then_some((reply_to, job, now)));
+        reply
+    }
+
+    /// Does a step of one, and returns its reply if that has ended it.
+    pub(crate) fn advance_merge(
+        &mut self,
+        now: Mono,
+        forward_timeout: Duration,
+    ) -> Option<(ReplyTo, Delivery)> {
+        let ((reply_to, mut job, began), time_max) =
+            (self.merges.pop_front()?, forward_timeout.mul_f64(TIME_SHARE));
+        let late = || {
+            (now.since(began) >= time_max).then(|| format!("-ERR {}\r\n", timed_out(time_max)).into_bytes())
+        };
+        let reply = search::advance(&mut job).or_else(late);
+        self.merges.extend(reply.is_none().then_some((reply_to, job, began)));
+        Some((reply_to, Delivery::Bytes(reply?)))
     }
 
     pub(crate) fn keep(&mut self, reply_to: ReplyTo, job: SearchJob) {
-        self.0.push_back((reply_to, job));
+        self.shares.push_back((reply_to, job));
     }
 
     pub(crate) fn get(&self, reply_to: ReplyTo) -> Option<&SearchJob> {
-        self.0.iter().find(|(other, _)| *other == reply_to).map(|(_, job)| job)
+        self.shares.iter().find(|(other, _)| *other == reply_to).map(|(_, job)| job)
     }
 
     pub(crate) fn take(&mut self, reply_to: ReplyTo) -> Option<SearchJob> {
-        Some(self.0.remove(self.0.iter().position(|(other, _)| *other == reply_to)?)?.1)
+        Some(self.shares.remove(self.shares.iter().position(|(other, _)| *other == reply_to)?)?.1)
     }
 
     /// Does a step of one job that has work; true if any has ended. Results that are `kept` so long have no taker.
     pub(crate) fn advance(&mut self, now: Mono, kept: Duration) -> bool {
-        self.0.retain(|(_, job)| now.since(job.began) < kept);
+        self.shares.retain(|(_, job)| now.since(job.began) < kept);
         let mut has_ended = false;
-        for _ in 0..self.0.len() {
-            self.0.rotate_left(1);
-            let Some((_, job)) = self.0.back_mut() else { break };
+        for _ in 0..self.shares.len() {
+            self.shares.rotate_left(1);
+            let Some((_, job)) = self.shares.back_mut() else { break };
             has_ended |= job.advance(now);
             if job.is_runnable() {
                 break;
@@ -50,9 +85,9 @@ impl Searches {
     }
 
     pub(crate) fn next_tick(&self, now: Mono, otherwise: Mono) -> Mono {
-        let running = self.0.iter().filter(|(_, job)| job.result.is_none());
+        let running = self.shares.iter().filter(|(_, job)| job.result.is_none());
         running
             .map(|(_, job)| if job.is_runnable() { now } else { now + WAIT_PERIOD })
-            .fold(otherwise, Mono::min)
+            .fold(if self.merges.is_empty() { otherwise } else { otherwise.min(now) }, Mono::min)
     }
 }

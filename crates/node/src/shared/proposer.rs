@@ -336,6 +336,9 @@ impl Proposer {
             false if map.known_desired().is_none() => return,
             false => (planner::wanted_hand_overs(map, me), HAND_OVERS_PER_BATCH),
         };
+        let awaits_indexes = taken_max == HAND_OVERS_PER_BATCH
+            && !map.stores().indexes().is_empty()
+            && map.feature_level() >= cluster::FeatureLevel::V0_3;
         let mut taken = 0;
         for (partition, expected, to) in wanted {
             if taken == taken_max {
@@ -343,6 +346,9 @@ impl Proposer {
             }
             let Some(handle) = partition_locks.get(partition) else { continue };
             if self.pending.contains_key(&partition) || !is_stopping && map.has_full_disk(to) {
+                continue;
+            }
+            if awaits_indexes && !self.shared.indexes.handovers.is_indexed_at(to, partition, now) {
                 continue;
             }
             let mut state = handle.state.lock();

@@ -5,8 +5,10 @@
 
 use crate::base::channels::AtRisk;
 use crate::base::{Argv, Invalidation};
+use crate::users;
 use crate::wire::message::decode::u64_of;
 use crate::wire::publications::Publications;
+use crate::wire::{Request, Scope};
 use commands::other_nodes::Question;
 use commands::session::ChannelKind;
 use std::sync::Arc;
@@ -31,6 +33,8 @@ pub(super) const RELAYED_SUBSCRIPTIONS: u8 = 15;
 const KEEP_SCRIPTS: u8 = 16;
 const PUBLISH: u8 = 17;
 const LINK_SCRIPTS: u8 = 18;
+const INDEXED: u8 = 19;
+const CURSOR: u8 = 20;
 
 const RENEWAL_BYTES: usize = 11;
 
@@ -94,6 +98,14 @@ pub(crate) enum Query {
     LinkScripts {
         is_whole: bool,
         texts: Argv,
+    },
+    /// From level 9: answered with the copies that all search indexes have caught up with, in two bytes each.
+    Indexed,
+    /// From level 9: a client's `FT.CURSOR`, with a random number for this read. Answered with its reply, or with a
+    /// null by a node without that cursor.
+    Cursor {
+        read: u64,
+        request: Box<Request>,
     },
 }
 
@@ -170,6 +182,13 @@ impl Query {
             Query::StoreFigures { db } => begin(STORE_FIGURES, &[&[*db]]),
             Query::Confirmed => begin(CONFIRMED, &[]),
             Query::Pause => begin(PAUSE, &[]),
+            Query::Indexed => begin(INDEXED, &[]),
+            Query::Cursor { read, request } => {
+                let flags = [request.db, request.version.number() as u8, request.caller.is_some().into()];
+                begin(CURSOR, &[&read.to_le_bytes(), &flags]);
+                out.append(&request.argv);
+                request.caller.iter().for_each(|caller| users::wire::encode(caller, out));
+            }
             Query::AtRisk { worker, is_whole, channels } => {
                 begin(AT_RISK, &[&worker.to_le_bytes(), &[u8::from(*is_whole)]]);
                 encode_at_risk(channels, out);
@@ -209,6 +228,21 @@ impl Query {
             (STORE_FIGURES, [[db]]) => Query::StoreFigures { db: *db },
             (CONFIRMED, []) => Query::Confirmed,
             (PAUSE, []) => Query::Pause,
+            (INDEXED, []) => Query::Indexed,
+            (CURSOR, [read, [db, version, has_caller], rest @ ..]) => {
+                let (arguments, caller) = match has_caller {
+                    0 => (rest, None),
+                    _ => users::wire::split_off(rest).map(|(arguments, caller)| (arguments, Some(caller)))?,
+                };
+                let (db, version) = (*db, protocol::Version::from_number((*version).into())?);
+                let request = Request {
+                    db,
+                    version,
+                    caller,
+                    ..Request::internal(Scope::Keys, Argv::copy_of(arguments))
+                };
+                Query::Cursor { read: u64_of(read)?, request: Box::new(request) }
+            }
             (AT_RISK, [worker, is_whole, channels @ ..]) => Query::AtRisk {
                 worker: u16_of(worker)?,
                 is_whole: flag_of(is_whole)?,

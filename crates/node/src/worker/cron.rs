@@ -4,10 +4,16 @@ mod expiry;
 
 use self::expiry::Expiry;
 use crate::memory::worker::defrag::Defragmenter;
+use crate::wire::query::Query;
 use crate::worker::env::Env;
+use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::then::AfterQuery;
 use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
 use stdx::Mono;
+
+/// How often the cursors of searches are looked at, and the handovers that wait for indexes.
+const LOOK_PERIOD: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// The state and timers of background work.
 #[derive(Default)]
@@ -19,6 +25,7 @@ pub(crate) struct Cron {
     is_compressing: bool,
     /// When a search index has work.
     index_at: Option<Mono>,
+    look_at: Mono,
 }
 
 impl Cron {
@@ -43,9 +50,19 @@ impl Cron {
         if env.now >= self.compress_at {
             (self.compress_at, self.is_compressing) = env.memory.compression.work_in_background(env.now);
         }
-        if self.index_at.is_none_or(|at| env.now >= at) {
-            let has_indexes = !env.routing.map.stores().indexes().is_empty();
-            self.index_at = has_indexes.then(|| env.shared.indexes.work_in_background(env.now)).flatten();
+        let indexes = &env.shared.indexes;
+        if self.index_at.map_or_else(|| indexes.take_news(), |at| env.now >= at) {
+            self.index_at = indexes.work_in_background(env.now);
+        }
+        if env.index == 0 && env.now >= self.look_at && !env.routing.map.stores().indexes().is_empty() {
+            self.look_at = env.now + LOOK_PERIOD;
+            indexes.sweep_cursors(env.now);
+            let asked = indexes.handovers.due(env.now).into_iter();
+            queues.fan_outs.extend(
+                asked.map(|node| {
+                    FanOut::of_query(env, [node], Query::Indexed, AfterQuery::Deliver(Vec::new()))
+                }),
+            );
         }
     }
 }

@@ -6,8 +6,8 @@
 //! | TIME beside a keyed command or a script, from feature level 8 | the same, so that all share one time |
 //! | any other after the last keyed command | on the client's node, once those have committed |
 //! | one whose place the keyed commands cannot tell (PING, SELECT, FUNCTION LOAD) | the same, at the latest |
-//! | a change of a store, and STORE commands behind it | the same: it would wait for its own transaction |
-//! | any other (HELLO, CLIENT, CONFIG, INFO) | there too, while the transaction pauses with its keys locked |
+//! | a change of a store or `FT.DROPINDEX DD`, and STORE and FT commands behind it | the same: it would wait for its own transaction |
+//! | any other (HELLO, CLIENT, CONFIG, INFO, FT.SEARCH) | there too, while the transaction pauses with its keys locked |
 
 use crate::base::{Argv, Queued, SlabId};
 use crate::transaction::Watched;
@@ -163,7 +163,7 @@ impl ExecPlan {
                 Entry::Here { command, db, argv } => {
                     let queued = Queued { command, db: *db, argv: std::mem::take(argv) };
                     let follows_change = !self.postponed.is_empty() && command.has(Properties::NEEDS_STORES);
-                    if self.paused.is_some() && (queued.changes_store() || follows_change) {
+                    if self.paused.is_some() && (queued.waits_for_transactions() || follows_change) {
                         self.postponed.push_back((at, queued));
                         continue;
                     }

@@ -5,6 +5,9 @@ use crate::harness::{Cluster, Setup};
 use cluster::{FeatureLevel, MapCommand};
 use std::time::Duration;
 
+const NOT_UPGRADED: &str =
+    "-ERR this kind of index, FT.ALTER and aliases need all nodes upgraded, and the upgrade finalized";
+
 fn raise(cluster: &mut Cluster, level: FeatureLevel) {
     let members = cluster.control.map.incarnations();
     cluster.commit(&MapCommand::RaiseFeatureLevel { level, members });
@@ -32,6 +35,8 @@ fn the_commands_of_the_previous_release_work_during_an_upgrade_from_it() {
         ("FT.CREATE i SCHEMA n NUMERIC", "OK"),
         ("HSET k n 1", "(1)"),
         ("FT.SEARCH i * NOCONTENT", r#"[(1) "k"]"#),
+        ("FT.CREATE j SCHEMA p GEO", NOT_UPGRADED),
+        ("FT.ALIASADD a i", NOT_UPGRADED),
         ("REPLAY k PART x", "-ERR the effects are damaged, or not those of this key"),
         ("REPLICAOF NO ONE", "OK"),
     ] {

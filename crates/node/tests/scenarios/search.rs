@@ -123,6 +123,8 @@ fn a_user_finds_and_deletes_only_its_keys() {
         (ALL, "-ERR i: no such index"),
         ("SELECT 0", "OK"),
         ("FT.DROPINDEX i", DENIED),
+        ("FT.ALTER i SCHEMA ADD g TAG", DENIED),
+        ("FT.ALIASADD a i", DENIED),
         ("FT.CREATE j PREFIX 2 own read SCHEMA n TAG", DENIED),
         ("FT.CREATE j PREFIX 1 own SCHEMA n TAG", "OK"),
         ("FT._LIST", r#"["j"]"#),
@@ -185,4 +187,125 @@ fn a_small_index_is_built_on_a_node_that_its_keys_have_taken_above_the_limit() {
     cluster.check(client, "FT.CREATE i SCHEMA t TAG", "OK");
     cluster.check(client, &format!("HSET {key} t a filler {}", "x".repeat(300_000)), "(2)");
     cluster.check(client, "FT.SEARCH i @t:{a} LIMIT 0 0", "[(1)]");
+}
+
+#[test]
+fn a_search_in_a_multi_sees_the_commands_before_it_and_none_after_it() {
+    for has_one_node in [false, true] {
+        let (mut cluster, [client, other, _]) = with_index(1);
+        let [a, b, c] = [(1, "a"), (2, "b"), (0, "c")]
+            .map(|(node, name)| cluster.key_on(if has_one_node { 0 } else { node }, name));
+        cluster.check(client, &format!("HSET {c} n 3 other old"), "(2)");
+        let (sum, found) =
+            ("FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 n AS s", |sum| format!(r#"[(1) ["s" "{sum}"]]"#));
+        let steps = [
+            (sum.to_owned(), found(3)),
+            (format!("HSET {a} n 10"), "(1)".to_owned()),
+            (format!("HSET {c} other new"), "(0)".to_owned()),
+            (sum.to_owned(), found(13)),
+            ("FT.SEARCH i @n:[3] RETURN 1 other".to_owned(), format!(r#"[(1) "{c}" ["other" "new"]]"#)),
+            (format!("RENAME {a} {b}"), "OK".to_owned()),
+            (format!("DEL {c}"), "(1)".to_owned()),
+            (ALL.to_owned(), format!(r#"[(1) "{b}"]"#)),
+            ("FT.CREATE j SCHEMA n TAG".to_owned(), "OK".to_owned()),
+            ("FT.TAGVALS j n".to_owned(), r#"["10"]"#.to_owned()),
+            ("FLUSHDB".to_owned(), "OK".to_owned()),
+            (ALL.to_owned(), "[(0)]".to_owned()),
+            (format!("HSET {a} n 7"), "(1)".to_owned()),
+        ];
+        cluster.check(client, "MULTI", "OK");
+        steps.iter().for_each(|(command, _)| cluster.check(client, command, "QUEUED"));
+        cluster.check(client, "EXEC", &format!("[{}]", steps.map(|(_, reply)| reply).join(" ")));
+        cluster.check(other, sum, &found(7));
+        cluster.check(other, "FT.DROPINDEX j", "OK");
+    }
+}
+
+#[test]
+fn a_cursor_is_read_through_any_node_by_its_own_user_until_it_ends() {
+    let (mut cluster, clients) = with_index(1);
+    (0..5).for_each(|key| cluster.check(clients[0], &format!("HSET {key} n {key}"), "(1)"));
+    cluster.check(clients[0], "ACL SETUSER u on nopass +@all ~1", "OK");
+    let stranger = cluster.connect(1);
+    cluster.check(stranger, "AUTH u x", "OK");
+    for steps in ["LOAD 1 n", "SORTBY 1 n"] {
+        let open = |cluster: &mut Cluster| {
+            let reply = text(
+                &cluster
+                    .call(clients[0], &format!("FT.AGGREGATE i * {steps} WITHCURSOR COUNT 1 MAXIDLE 500")),
+            );
+            reply.rsplit(['(', ')']).nth(1).unwrap().to_owned()
+        };
+        let id = open(&mut cluster);
+        cluster.check(stranger, &format!("FT.CURSOR READ i {id}"), "-Cursor not found");
+        for (client, count, end) in [
+            (1, "", format!(r#"["n" "1"]] ({id})]"#)),
+            (0, "", format!(r#"["n" "2"]] ({id})]"#)),
+            (2, " COUNT 9", r#"["n" "4"]] (0)]"#.to_owned()),
+        ] {
+            let reply = text(&cluster.call(clients[client], &format!("FT.CURSOR READ i {id}{count}")));
+            assert!(reply.ends_with(&end), "{steps}: {reply}");
+        }
+        let [deleted, idle] = [0; 2].map(|_| open(&mut cluster));
+        cluster.check(clients[1], &format!("FT.CURSOR DEL i {deleted}"), "OK");
+        [id, deleted]
+            .iter()
+            .for_each(|id| cluster.check(clients[2], &format!("FT.CURSOR READ i {id}"), "-Cursor not found"));
+        cluster.run(Duration::from_millis(600));
+        cluster.check(clients[0], &format!("FT.CURSOR READ i {idle}"), "-Cursor not found");
+    }
+}
+
+#[test]
+fn an_index_takes_aliases_and_new_fields() {
+    let (mut cluster, clients) = with_index(1);
+    cluster.check(clients[0], "HSET k g red n 1", "(2)");
+    let steps = [
+        ("FT.CREATE j PREFIX 1 none SCHEMA n TAG", "OK"),
+        ("FT.ALIASADD a j", "OK"),
+        ("FT.ALIASADD a i", "-Alias already exists"),
+        ("FT.ALIASADD i j", "-Alias conflicts with an existing index name"),
+        ("FT.ALIASADD b a", "-Unknown index name (or name is an alias itself)"),
+        ("FT.CREATE a SCHEMA n TAG", "-Index already exists"),
+        ("FT.SEARCH a *", "[(0)]"),
+        ("FT.ALIASUPDATE a i", "OK"),
+        ("FT.ALTER a SCHEMA ADD n TAG", "-ERR Duplicate field in schema - n"),
+        ("FT.ALTER a SCHEMA ADD g TAG", "OK"),
+        ("FT.SEARCH a @g:{red} NOCONTENT", r#"[(1) "k"]"#),
+        ("FT.EXPLAINCLI a @g:{red}", r#"["TAG:@g {" "  red" "}" ""]"#),
+        ("FT.ALIASLIST i", r#"["a"]"#),
+        ("FT.ALIASDEL i", "-Alias does not exist"),
+        ("FT.ALIASDEL a", "OK"),
+        ("FT.SEARCH a *", "-ERR a: no such index"),
+    ];
+    steps
+        .into_iter()
+        .enumerate()
+        .for_each(|(nth, (command, expected))| cluster.check(clients[nth % 3], command, expected));
+}
+
+#[test]
+fn a_json_document_may_have_several_vectors_and_values() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    let vector = "VECTOR HNSW 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2";
+    cluster.check(
+        client,
+        &format!("FT.CREATE j ON JSON SCHEMA $.chunks[*].v AS v {vector} $.chunks[*].g AS g TAG"),
+        "OK",
+    );
+    cluster.check(
+        client,
+        r#"JSON.SET a $ {"chunks":[{"v":[90],"g":"x"},{"v":[67],"g":"y"},{"v":[1,2]}]}"#,
+        "OK",
+    );
+    cluster.check(client, r#"JSON.SET b $ {"chunks":[{"v":[70]}]}"#, "OK");
+    let mut nearest = |options: &str, expected| {
+        let words = ["FT.SEARCH", "j", "*=>[KNN 2 @v $v AS d]", "PARAMS", "2", "v", "A"]
+            .into_iter()
+            .chain(options.split(' '));
+        cluster.send_words(client, &words.map(str::as_bytes).collect::<Vec<_>>());
+        assert_eq!(text(&cluster.wait(client)).replace('\\', ""), expected);
+    };
+    nearest("RETURN 2 d g DIALECT 2", r#"[(2) "a" ["d" "4" "g" "x"] "b" ["d" "25"]]"#);
+    nearest("RETURN 1 g DIALECT 3", r#"[(2) "a" ["g" "["x","y"]"] "b" []]"#);
 }

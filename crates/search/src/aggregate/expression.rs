@@ -1,110 +1,108 @@
-//! The expressions of `APPLY` and `FILTER`. An operation on a missing value gives a missing value.
+//! The expressions of `APPLY` and `FILTER`, as programs for a stack.
 
+use super::functions::{FUNCTIONS, Function, OPERATORS, PREFIXES, is_true};
 use crate::Result;
 use crate::arguments::{shown, unsupported};
-use crate::cell::{Cell, parse_number};
+use crate::cell::{Cell, check_size, memory_bytes, parse_number};
+use crate::pace::Pace;
 use crate::text::{take_until, take_word};
-use std::cmp::Ordering;
 
 const DEPTH_MAX: usize = 64;
-
-type Unary = fn(&Cell) -> Option<Cell>;
-type Binary = fn(&Cell, &Cell) -> Option<Cell>;
-
-/// By precedence, the loosest first.
-const OPERATORS: &[&[(&str, Binary)]] = &[
-    &[("||", |a, b| truth(is_true(a) || is_true(b)))],
-    &[("&&", |a, b| truth(is_true(a) && is_true(b)))],
-    &[
-        ("==", |a, b| truth(compare(a, b)?.is_eq())),
-        ("!=", |a, b| truth(compare(a, b) != Some(Ordering::Equal))),
-        ("<=", |a, b| truth(compare(a, b)?.is_le())),
-        (">=", |a, b| truth(compare(a, b)?.is_ge())),
-        ("<", |a, b| truth(compare(a, b)?.is_lt())),
-        (">", |a, b| truth(compare(a, b)?.is_gt())),
-    ],
-    &[("+", |a, b| number(a.number()? + b.number()?)), ("-", |a, b| number(a.number()? - b.number()?))],
-    &[
-        ("*", |a, b| number(a.number()? * b.number()?)),
-        ("/", |a, b| number(a.number()? / b.number()?)),
-        ("%", |a, b| number(a.number()? % b.number()?)),
-    ],
-    &[("^", |a, b| number(a.number()?.powf(b.number()?)))],
-];
-const PREFIXES: [(&str, Unary); 2] = [("!", |it| truth(!is_true(it))), ("-", |it| number(-it.number()?))];
-const FUNCTIONS: &[(&str, Unary)] = &[
-    ("exists", |it| truth(!it.is_null())),
-    ("abs", |it| number(it.number()?.abs())),
-    ("ceil", |it| number(it.number()?.ceil())),
-    ("floor", |it| number(it.number()?.floor())),
-    ("exp", |it| number(it.number()?.exp())),
-    ("log", |it| number(it.number()?.ln())),
-    ("log2", |it| number(it.number()?.log2())),
-    ("sqrt", |it| number(it.number()?.sqrt())),
-    ("strlen", |it| number(text(it)?.len() as f64)),
-    ("lower", |it| Some(Cell::Text(text(it)?.to_lowercase().into()))),
-    ("upper", |it| Some(Cell::Text(text(it)?.to_uppercase().into()))),
-];
+/// About the nanoseconds of an operation, beside one for each byte of its arguments.
+const OPERATION_COST: usize = 20;
 
 #[derive(Debug)]
-pub(super) enum Expression {
+enum Operation {
     Constant(Cell),
     Column(usize),
-    Unary(Unary, Box<Expression>),
-    /// From left to right. A list, so that a long one is not deep.
-    Chain(Box<Expression>, Vec<(Binary, Expression)>),
+    /// It takes so many values.
+    Call(Function, usize),
 }
+
+#[derive(Debug)]
+pub(crate) struct Expression(Vec<Operation>);
 
 impl Expression {
     /// `column` gives the position of a name.
-    pub(super) fn parse(text: &str, column: &mut dyn FnMut(&str) -> Result<usize>) -> Result<Expression> {
-        let mut parser = Parser { rest: text, column };
-        let expression = parser.chain(0, 0)?;
-        if parser.rest.trim().is_empty() { Ok(expression) } else { Err(parser.syntax_error()) }
+    pub(crate) fn parse(text: &str, column: &mut dyn FnMut(&str) -> Result<usize>) -> Result<Expression> {
+        let mut parser = Parser { rest: text, column, program: Vec::new() };
+        parser.chain(0, 0)?;
+        if parser.rest.trim().is_empty() {
+            Ok(Expression(parser.program))
+        } else {
+            Err(parser.syntax_error())
+        }
     }
 
-    pub(super) fn value(&self, row: &[Cell]) -> Cell {
-        match self {
-            Expression::Constant(constant) => constant.clone(),
-            Expression::Column(at) => row[*at].clone(),
-            Expression::Unary(apply, operand) => apply(&operand.value(row)).unwrap_or_default(),
-            Expression::Chain(first, rest) => rest.iter().fold(first.value(row), |left, (apply, right)| {
-                apply(&left, &right.value(row)).unwrap_or_default()
-            }),
+    /// It is refused before the values that it holds at a time exceed `bytes_max`.
+    pub(super) async fn value(&self, row: &[Cell], bytes_max: usize, pace: &mut Pace) -> Result<Cell> {
+        let (mut stack, mut bytes) = (Vec::new(), 0);
+        for operation in &self.0 {
+            let value = match operation {
+                Operation::Constant(constant) => constant.clone(),
+                Operation::Column(at) => row[*at].clone(),
+                Operation::Call(function, len) => {
+                    let start = stack.len() - len;
+                    let (value, taken) = (function(&stack[start..]), memory_bytes(&stack[start..]));
+                    stack.truncate(start);
+                    bytes -= taken;
+                    pace.spend(OPERATION_COST + taken).await;
+                    value.unwrap_or_default()
+                }
+            };
+            bytes += value.memory_bytes();
+            check_size(0, bytes, bytes_max)?;
+            stack.push(value);
         }
+        Ok(stack.pop().unwrap_or_default())
+    }
+
+    pub(crate) async fn holds(&self, row: &[Cell], bytes_max: usize, pace: &mut Pace) -> Result<bool> {
+        Ok(is_true(&self.value(row, bytes_max, pace).await?))
     }
 }
 
 struct Parser<'a> {
     rest: &'a str,
     column: &'a mut dyn FnMut(&str) -> Result<usize>,
+    program: Vec<Operation>,
 }
 
 impl Parser<'_> {
-    fn chain(&mut self, precedence: usize, depth: usize) -> Result<Expression> {
+    fn chain(&mut self, precedence: usize, depth: usize) -> Result<()> {
         let Some(operators) = OPERATORS.get(precedence) else { return self.operand(depth + 1) };
-        let (first, mut rest) = (self.chain(precedence + 1, depth)?, Vec::new());
-        while let Some((_, apply)) = operators.iter().find(|(token, _)| self.accept(token)) {
-            rest.push((*apply, self.chain(precedence + 1, depth)?));
+        self.chain(precedence + 1, depth)?;
+        while let Some((_, function)) = operators.iter().find(|(token, _)| self.accept(token)) {
+            self.chain(precedence + 1, depth)?;
+            self.program.push(Operation::Call(*function, 2));
         }
-        Ok(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })
+        Ok(())
     }
 
-    fn operand(&mut self, depth: usize) -> Result<Expression> {
-        if depth > DEPTH_MAX {
+    fn operand(&mut self, depth: usize) -> Result<()> {
+        let operation = if depth > DEPTH_MAX {
             return Err(format!("an expression may nest {DEPTH_MAX} levels deep"));
-        } else if let Some((_, apply)) = PREFIXES.iter().find(|(token, _)| self.accept(token)) {
-            return Ok(Expression::Unary(*apply, Box::new(self.operand(depth + 1)?)));
+        } else if let Some((_, function)) = PREFIXES.iter().find(|(token, _)| self.accept(token)) {
+            self.operand(depth + 1)?;
+            Operation::Call(*function, 1)
         } else if self.accept("(") {
-            return self.chain(0, depth).and_then(|inner| self.closed(")", inner));
+            return self.chain(0, depth).and_then(|()| self.expect(")"));
         } else if self.accept("@") {
-            return (self.column)(&take_word(&mut self.rest)).map(Expression::Column);
+            Operation::Column((self.column)(&take_word(&mut self.rest))?)
         } else if let Some((token, quote)) =
-            [("'", '\''), ("\"", '"')].into_iter().find(|(token, _)| self.accept(token))
+            [("'", '\''), ("\"", '"')].into_iter().find(|it| self.accept(it.0))
         {
             let text = take_until(&mut self.rest, &[quote]);
-            return self.closed(token, Expression::Constant(Cell::Text(text.into())));
-        }
+            self.expect(token).map(|()| Operation::Constant(Cell::of_text(text)))?
+        } else {
+            self.word(depth)?
+        };
+        self.program.push(operation);
+        Ok(())
+    }
+
+    /// A constant, or the call of a function.
+    fn word(&mut self, depth: usize) -> Result<Operation> {
         let mut previous = ' ';
         let after = self.rest.trim_start_matches(|it: char| {
             let follows_exponent = matches!(std::mem::replace(&mut previous, it), 'e' | 'E');
@@ -113,20 +111,32 @@ impl Parser<'_> {
                 || follows_exponent && matches!(it, '-' | '+')
         });
         let word = &self.rest[..self.rest.len() - after.len()];
-        if !after.trim_start().starts_with('(') {
-            let constant = parse_number(word.as_bytes()).ok_or_else(|| self.syntax_error())?;
+        let Some(after) = after.trim_start().strip_prefix('(') else {
+            let null = || word.eq_ignore_ascii_case("null").then_some(Cell::Null);
+            let constant = parse_number(word.as_bytes()).map(Cell::Number).or_else(null);
+            let constant = constant.ok_or_else(|| self.syntax_error())?;
             self.rest = after;
-            return Ok(Expression::Constant(Cell::Number(constant)));
-        }
-        let Some((_, apply)) = FUNCTIONS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)) else {
+            return Ok(Operation::Constant(constant));
+        };
+        let Some((name, lens, function)) = FUNCTIONS.iter().find(|it| word.eq_ignore_ascii_case(it.0)) else {
             return unsupported("function", word);
         };
+        let mut len = 0;
         self.rest = after;
-        Ok(Expression::Unary(*apply, Box::new(self.operand(depth + 1)?)))
+        while len == 0 || self.accept(",") {
+            self.chain(0, depth)?;
+            len += 1;
+        }
+        self.expect(")")?;
+        if lens.contains(&len) {
+            Ok(Operation::Call(*function, len))
+        } else {
+            Err(format!("wrong number of arguments for the function {name}"))
+        }
     }
 
-    fn closed(&mut self, token: &str, inner: Expression) -> Result<Expression> {
-        if self.accept(token) { Ok(inner) } else { Err(self.syntax_error()) }
+    fn expect(&mut self, token: &str) -> Result<()> {
+        if self.accept(token) { Ok(()) } else { Err(self.syntax_error()) }
     }
 
     fn accept(&mut self, token: &str) -> bool {
@@ -139,56 +149,68 @@ impl Parser<'_> {
     }
 }
 
-pub(super) fn is_true(cell: &Cell) -> bool {
-    match cell {
-        Cell::Number(number) => *number != 0.0,
-        Cell::Text(text) => !text.is_empty(),
-        _ => !cell.items().is_empty(),
-    }
-}
-
-fn compare(a: &Cell, b: &Cell) -> Option<Ordering> {
-    if let (Cell::Text(a), Cell::Text(b)) = (a, b) {
-        Some(a.cmp(b))
-    } else {
-        a.number()?.partial_cmp(&b.number()?)
-    }
-}
-
-fn truth(is_true: bool) -> Option<Cell> {
-    number(is_true.into())
-}
-
-fn number(number: f64) -> Option<Cell> {
-    Some(Cell::Number(number))
-}
-
-fn text(cell: &Cell) -> Option<&str> {
-    if let Cell::Text(text) = cell { str::from_utf8(text).ok() } else { None }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pace::finish;
+
+    /// `@a` is the text 7, `@bb` is missing, and `@ccc` is 400 bytes long.
+    fn value(text: &str) -> Result<Cell> {
+        let row = [Cell::of_text("7"), Cell::Null, Cell::of_text([b'x'; 400])];
+        finish(Expression::parse(text, &mut |name| Ok(name.len() - 1))?.value(
+            &row,
+            1_000,
+            &mut Pace::default(),
+        ))
+        .0
+    }
 
     #[test]
-    fn operators_have_their_precedence_and_errors_their_cause() {
-        let value = |text: &str| {
-            Expression::parse(text, &mut |name| Ok(name.len() - 1))
-                .map(|it| it.value(&[Cell::Text(b"7".into()), Cell::Null]))
-        };
+    fn operators_have_their_precedence_and_functions_their_results() {
+        // That time is 2024-02-29 13:14:15, a Thursday.
         for (text, expected) in [
-            ("1+2*3^2-@a", 12.0),
-            ("8-2-1e-0", 5.0),
-            ("@a=='7' && @a<=7.5 || 0", 1.0),
-            ("!exists(@bb) + floor(@a/2)", 4.0),
+            ("1+2*3^2-@a", "12"),
+            ("8-2-1e-0", "5"),
+            ("@a=='7' && @a<=7.5 || 0", "1"),
+            ("!exists(@bb) + floor(@a/2)", "4"),
+            ("@bb+1", "NULL"),
+            ("(@bb==NULL) + (@a!=NULL)", "2"),
+            ("case(@a>9, 1, 2)", "2"),
+            ("substr('hello', 1, 3)", "'ell'"),
+            ("substr('hello', -3, -1)", "'ll'"),
+            ("substr('hello', 9, 9)", "''"),
+            ("format('%s%%%s %s', 'a', 1.5, @bb)", "'a%1.5 (null)'"),
+            ("contains('aaa', 'aa') + startswith('abc', 'ab')", "3"),
+            ("to_str(to_number(@a) + 1)", "'8'"),
+            ("split(' a, b,,c ')", "split('a-b|c', '-|', '')"),
+            ("timefmt(1709212455)", "'2024-02-29T13:14:15Z'"),
+            ("timefmt(1709212455, '%Q')", "NULL"),
+            ("parsetime('2024-02-29', '%Y-%m-%d')", "day(1709212455)"),
+            ("parsetime('02 2024', '%m %Y')", "month(1709212455)"),
+            ("parsetime('2024-02-29 13', '%F %H')", "hour(1709212455)"),
+            ("minute(1709212455)", "1709212440"),
+            (
+                "format('%s %s %s', year(1709212455), monthofyear(1709212455), dayofmonth(1709212455))",
+                "'2024 1 29'",
+            ),
+            ("dayofweek(1709212455) * 100 + dayofyear(1709212455)", "459"),
+            ("geodistance('13.361389,38.115556', 15.087269, 37.502669)", "166274.26"),
+            ("geodistance(15.087269, 37.502669, '13.361389,38.115556')", "166274.26"),
         ] {
-            assert_eq!(value(text), Ok(Cell::Number(expected)), "{text}");
+            assert_eq!(value(text).unwrap(), value(expected).unwrap(), "{text}");
         }
-        assert_eq!(value("@bb+1"), Ok(Cell::Null));
-        for (text, cause) in
-            [("split(@a)", "'split' is not supported"), ("1 +", "Syntax"), (&"(".repeat(99), "64 levels")]
-        {
+        assert_eq!(value("split('a,b')"), Ok(Cell::List(["a", "b"].map(Cell::of_text).into())));
+    }
+
+    #[test]
+    fn an_error_names_its_cause() {
+        for (text, cause) in [
+            ("matched_terms()", "'matched_terms' is not supported"),
+            ("abs(1, 2)", "arguments for the function abs"),
+            ("1 +", "Syntax"),
+            (&"(".repeat(99), "64 levels"),
+            ("format('%s%s%s', @ccc, @ccc, @ccc)", "1000 bytes"),
+        ] {
             assert!(value(text).unwrap_err().contains(cause), "{text}");
         }
     }

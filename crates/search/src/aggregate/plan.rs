@@ -1,11 +1,12 @@
 //! Reads the clauses of `FT.AGGREGATE`, and gives every name in them its column.
 
 use super::expression::Expression;
-use super::pipeline::{Grouping, Pipeline, Step};
-use super::reducer::Reducer;
+use super::groups::Grouping;
+use super::pipeline::{Pipeline, Step};
+use super::reducer::{Kind, Reducer};
 use crate::Result;
 use crate::arguments::{Arguments, RANK_MAX};
-use crate::column::{Column, Source, unknown_property};
+use crate::column::{Column, KEY, Source, unknown_property};
 use crate::query::Query;
 use crate::schema::Schema;
 use std::ops::Range;
@@ -21,8 +22,8 @@ pub(crate) enum Clause<'a> {
     Apply(&'a str, &'a str),
     Filter(&'a str),
     Group(Vec<&'a str>),
-    /// Its argument, and the name of its result.
-    Reduce(Reducer, Option<&'a str>, String),
+    /// Its columns, and the name of its result.
+    Reduce(Kind, Vec<&'a str>, String),
     /// Each name with whether it descends, and `MAX`.
     Sort(Vec<(&'a str, bool)>, Option<usize>),
     Limit(Range<usize>),
@@ -47,27 +48,17 @@ impl<'a> Clause<'a> {
             "GROUPBY" => Clause::Group(rest.items(option, |it| it.property(option))?),
             "REDUCE" => {
                 let name = rest.word(option)?;
-                let (reducer, arguments) =
-                    (Reducer::parse(&name)?, rest.items(&name, |it| it.property(option))?);
-                if arguments.len() != usize::from(reducer != Reducer::Count) {
-                    return Err(format!("wrong number of arguments for the reducer {name}"));
-                }
-                let generated = || format!("__generated_alias{name}{}", arguments.concat()).to_lowercase();
-                Clause::Reduce(
-                    reducer,
-                    arguments.first().copied(),
-                    rest.alias()?.map_or_else(generated, str::to_owned),
-                )
+                let mut arguments = rest.list(&name)?;
+                let words =
+                    arguments.0.iter().map(|it| String::from_utf8_lossy(it.strip_prefix(b"@").unwrap_or(it)));
+                let generated =
+                    format!("__generated_alias{name}{}", words.collect::<Vec<_>>().join(",")).to_lowercase();
+                let (kind, columns) = Kind::parse(&name, &mut arguments)?;
+                Clause::Reduce(kind, columns, rest.alias()?.map_or(generated, str::to_owned))
             }
             "SORTBY" => {
                 let names = rest.items(option, |it| Ok((it.property(option)?, it.is_descending())))?;
-                Clause::Sort(
-                    names,
-                    rest.accept("MAX")
-                        .then(|| rest.number("MAX", 0..=RANK_MAX))
-                        .transpose()?
-                        .filter(|it| *it > 0),
-                )
+                Clause::Sort(names, rest.named_number("MAX", 0..=RANK_MAX)?.filter(|it| *it > 0))
             }
             "LIMIT" => Clause::Limit(rest.limit()?),
             _ => return Ok(false),
@@ -80,33 +71,46 @@ impl<'a> Clause<'a> {
     }
 }
 
-struct Planner<'a> {
+pub(crate) struct Planner<'a> {
     schema: &'a Schema,
     query: &'a Query,
+    /// Whether `LOAD` gives all values of a path.
+    has_all_values: bool,
     /// The columns that are loaded, and then those after each grouping.
     stages: Vec<Vec<Column>>,
     steps: Vec<Step>,
-    expression_bytes: usize,
 }
 
-/// The steps, and the columns that they begin with.
-pub(crate) fn plan(
-    clauses: Vec<Clause<'_>>,
-    schema: &Schema,
-    query: &Query,
-) -> Result<(Pipeline, Vec<Column>)> {
-    let loaded = Column::leading(query).into_iter().chain(Column::distances(query)).collect();
-    let mut planner = Planner { schema, query, stages: vec![loaded], steps: Vec::new(), expression_bytes: 0 };
-    let last_limit = clauses.iter().rposition(|it| matches!(it, Clause::Limit(_)));
-    for (at, clause) in clauses.into_iter().enumerate() {
-        planner.add(clause, Some(at) < last_limit)?;
+impl<'a> Planner<'a> {
+    /// Every row has these columns.
+    pub(crate) fn new(
+        schema: &'a Schema,
+        query: &'a Query,
+        columns: Vec<Column>,
+        has_all_values: bool,
+    ) -> Planner<'a> {
+        Planner { schema, query, has_all_values, stages: vec![columns], steps: Vec::new() }
     }
-    let Planner { mut stages, steps, expression_bytes, .. } = planner;
-    let columns = stages.last().cloned().unwrap_or_default();
-    Ok((Pipeline::new(steps, columns, query.nearest.is_some(), expression_bytes), stages.swap_remove(0)))
-}
 
-impl Planner<'_> {
+    /// The steps, and the columns that they begin with. `is_begun`: primaries may run the first.
+    pub(crate) fn plan(
+        mut self,
+        clauses: Vec<Clause<'_>>,
+        is_begun: bool,
+    ) -> Result<(Pipeline, Vec<Column>)> {
+        let last_limit = clauses.iter().rposition(|it| matches!(it, Clause::Limit(_)));
+        let needs_keys = clauses.iter().any(|it| matches!(it, Clause::Reduce(Kind::First { .. }, ..)));
+        for (at, clause) in clauses.into_iter().enumerate() {
+            self.add(clause, Some(at) < last_limit)?;
+        }
+        let pipeline = Pipeline::new(self.steps, self.stages.last().cloned().unwrap_or_default(), is_begun);
+        let mut loaded = self.stages.swap_remove(0);
+        if pipeline.group_width().is_some() && !needs_keys {
+            loaded[KEY].source = Source::Nothing;
+        }
+        Ok((pipeline, loaded))
+    }
+
     fn add(&mut self, clause: Clause<'_>, has_later_limit: bool) -> Result<()> {
         let stage = self.stages.len() - 1;
         match clause {
@@ -114,7 +118,8 @@ impl Planner<'_> {
                 return Err("LOAD cannot follow GROUPBY".to_owned());
             }
             Clause::Load(all) => {
-                all.into_iter().try_for_each(|(path, name)| self.load(path, name).map(drop))?;
+                all.into_iter()
+                    .try_for_each(|(path, name)| self.load(path, name, self.has_all_values).map(drop))?;
             }
             Clause::LoadAll => _ = Column::shown("", Source::Whole).add_to(&mut self.stages[0])?,
             Clause::AddScores => _ = Column::shown("__score", Source::Score).add_to(&mut self.stages[0])?,
@@ -131,12 +136,15 @@ impl Planner<'_> {
                 self.steps.push(Step::Group(Grouping { keys, reducers: Vec::new() }));
                 self.stages.push(names.iter().map(|name| Column::shown(name, Source::Nothing)).collect());
             }
-            Clause::Reduce(reducer, argument, name) => {
-                let argument = argument.map(|name| self.column(stage.saturating_sub(1), name)).transpose()?;
+            Clause::Reduce(kind, names, name) => {
+                let columns = names
+                    .iter()
+                    .map(|name| self.column(stage.saturating_sub(1), name))
+                    .collect::<Result<_>>()?;
                 let Some(Step::Group(grouping)) = self.steps.last_mut() else {
                     return Err("REDUCE must follow GROUPBY".to_owned());
                 };
-                grouping.reducers.push((reducer, argument));
+                grouping.reducers.push(Reducer { kind, columns });
                 Column::shown(&name, Source::Nothing).add_to(&mut self.stages[stage])?;
             }
             Clause::Sort(names, most) => {
@@ -159,22 +167,39 @@ impl Planner<'_> {
     }
 
     fn expression(&mut self, text: &str) -> Result<Expression> {
-        self.expression_bytes += text.len();
         Expression::parse(text, &mut |name| self.column(self.stages.len() - 1, name))
     }
 
-    /// A field of the schema is loaded when it is first used.
+    /// A field of the schema is loaded when it is first used. As in Redis, it is then as the index has it.
     fn column(&mut self, stage: usize, name: &str) -> Result<usize> {
-        let columns = &self.stages[stage];
+        let columns = &mut self.stages[stage];
         let has_all = columns.iter().any(|it| it.source == Source::Whole);
-        match columns.iter().rposition(|it| it.is_shown && it.name == name) {
-            Some(at) => Ok(at),
-            None if stage == 0 && (has_all || self.schema.position(name).is_some()) => self.load(name, name),
-            None => Err(unknown_property(name)),
+        match (columns.iter().rposition(|it| it.name == name && !name.is_empty()), self.schema.position(name))
+        {
+            // Steps take the first of all values.
+            (Some(at), _) => match columns[at].source.clone() {
+                Source::Values(path) => Column::hidden(Source::Path(path)).add_to(columns),
+                _ => Ok(at),
+            },
+            (None, Some(field)) if stage == 0 && !has_all => {
+                Column::shown(name, Source::Comparable(field)).add_to(columns)
+            }
+            (None, _) if stage == 0 && (has_all || name == "__key") => self.load(name, name, false),
+            _ => Err(unknown_property(name)),
         }
     }
 
-    fn load(&mut self, path: &str, name: &str) -> Result<usize> {
-        Column::shown(name, Source::of(path, self.schema, self.query, true)).add_to(&mut self.stages[0])
+    fn load(&mut self, path: &str, name: &str, has_all_values: bool) -> Result<usize> {
+        let is_score =
+            |it: &&Column| it.name == path && matches!(it.source, Source::Fused(_) | Source::Score);
+        let field = self.schema.position(path).filter(|at| !self.schema.fields[*at].is_normalized());
+        let score = self.stages[0].iter().find(is_score).map(|it| it.source.clone());
+        let source = score.unwrap_or_else(|| {
+            match (Source::of(path, self.schema, self.query, has_all_values), field) {
+                (Source::Path(_), Some(field)) => Source::Comparable(field),
+                (source, _) => source,
+            }
+        });
+        Column::shown(name, source).add_to(&mut self.stages[0])
     }
 }

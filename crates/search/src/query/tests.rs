@@ -3,15 +3,11 @@
 use super::*;
 use crate::{Result, Schema};
 
-fn parsed(text: &str, dialect: u8) -> Result<(Condition, Vec<Words>)> {
-    let definition = "SCHEMA t TEXT weight NUMERIC SORTABLE text TEXT g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+fn parsed(text: &str, dialect: u8) -> Result<(Condition, Vec<Term>)> {
+    let definition = "SCHEMA t TEXT weight NUMERIC SORTABLE text TEXT g TAG p GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
     let schema = Schema::parse(&definition.split(' ').map(str::as_bytes).collect::<Vec<_>>())?;
-    let options = Options {
-        is_dialect_2: dialect == 2,
-        parameters: vec![("v", b"1234"), ("p", b"x|y")],
-        ..Options::default()
-    };
-    parse(text.as_bytes(), &schema, &options).map(|query| (query.condition, query.texts))
+    let options = Options { dialect, parameters: vec![("v", b"1234"), ("p", b"x|y")], ..Options::default() };
+    parse(text.as_bytes(), &schema, &options).map(|query| (query.condition, query.terms))
 }
 
 #[test]
@@ -26,6 +22,8 @@ fn a_query_means_the_same_as_its_explicit_form() {
         (2, "The X, and y?", "x y"),
         (2, "@g:{$p | \"A-b\" | c d }", "@g:{x\\|y|a\\-b|c\\ d}"),
         (2, "@weight>$v", "@weight:[(1234 +inf]"),
+        (2, "@p:[-1, 3 2 KM]", "@p:[-1 3 2000 m]"),
+        (2, "(x y)=>{$inorder: true; $slop: 1}", "(x y)=>{$slop: 1; $inorder: 1;}"),
         (2, "@weight!=-0", "-@weight:[0]"),
     ] {
         assert_eq!(parsed(text, dialect).unwrap(), parsed(explicit, 2).unwrap(), "{text}");
@@ -38,9 +36,13 @@ fn an_error_names_its_cause() {
         ("(x", "offset 2"),
         ("@nope:x", "Unknown field 'nope'"),
         ("@g:x", "type of 'g'"),
-        ("%x%", "fuzzy"),
-        ("w'x?'", "wildcard"),
-        ("x=>{$slop: 1}", "'slop 1' is not supported"),
+        ("%%%%x%%%%", "3 percent signs"),
+        ("%%x%", "expected '%'"),
+        (&format!("w'{}'", "?".repeat(999)), "512 bytes"),
+        ("x=>{$phonetic: true}", "'PHONETIC true' is not supported"),
+        ("x=>{$weight: -1}", "WEIGHT takes a number"),
+        ("@p:[1 91 1 km]", "a latitude takes a number from -90 to 90"),
+        ("@p:[1 1 1 yd]", "the unit 'yd'"),
         ("@weight:[nan 1]", "'nan' is no number"),
         ("*=>[KNN 1 @v $p]", "3 bytes, and the index needs 4"),
         ("*=>[KNN 1 @v $q]", "No such parameter 'q'"),
@@ -56,7 +58,7 @@ fn an_error_names_its_cause() {
 #[test]
 fn any_run_of_tokens_is_parsed_or_refused() {
     let tokens: Vec<&str> =
-        "@t:;@g:{;@weight;@v:[VECTOR_RANGE ;=>;[KNN 1 @v ;$v;:;[;];{;};(;);|;-;~;*;\";';\\;é;x; ;1;<;the"
+        "@t:;@g:{;@weight;@v:[VECTOR_RANGE ;=>;[KNN 1 @v ;$v;:;[;];{;};(;);|;-;~;*;\";';\\;é;x; ;1;<;the;%;w'"
             .split(';')
             .collect();
     let mut random = stdx::Random::seeded(1);

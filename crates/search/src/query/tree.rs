@@ -1,13 +1,19 @@
 //! The parts of a query. Fields are known by their positions in the schema.
 
-use crate::vector::Point;
+use super::pattern::Pattern;
+use crate::Result;
+use crate::arguments::shown;
+use crate::schema::{FieldKind, Schema};
+use crate::vector::{Point, Vector, VectorField};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
+use stdx::geo::area::Area;
 
 #[derive(Debug, Default)]
 pub(crate) struct Query {
     pub(crate) condition: Condition,
-    /// Its text conditions, which score a document unless they are negated.
-    pub(crate) texts: Vec<Words>,
+    /// What it seeks in text fields.
+    pub(crate) terms: Vec<Term>,
     /// The vectors that it measures from.
     pub(crate) targets: Vec<Target>,
     pub(crate) nearest: Option<Nearest>,
@@ -17,50 +23,75 @@ pub(crate) struct Query {
 pub(crate) enum Condition {
     #[default]
     All,
-    And(Vec<Condition>),
+    And(Vec<Condition>, Option<Proximity>),
     Or(Vec<Condition>),
     Not(Box<Condition>),
-    /// An index into [`Query::texts`].
-    Text(usize),
+    /// It only adds to the score.
+    Optional(Box<Condition>),
+    /// Its score is multiplied.
+    Weighted(f64, Box<Condition>),
+    /// An index into [`Query::terms`].
+    Term(usize),
     Tags(usize, Vec<Pattern>),
-    /// In the order of `index::ordered`.
-    Numbers(usize, RangeInclusive<i64>),
+    Numbers(usize, RangeInclusive<f64>),
+    Inside(usize, Area),
     Missing(usize),
     /// An index into [`Query::targets`], and the greatest distance.
-    Within(usize, f32),
+    Within(usize, f64),
+    /// `INKEYS`.
+    Keys(Vec<Vec<u8>>),
 }
 
-/// One word, or a phrase, in any of some fields.
+/// How the words of an intersection have to stand.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Proximity {
+    /// One after the other, in one field. An anchored one is the whole field or, if it is open, its beginning.
+    Phrase { is_anchored: bool, is_open: bool },
+    /// With at most `slop` others between them.
+    Near { slop: u32, is_in_order: bool },
+}
+
 #[derive(PartialEq, Debug)]
-pub(crate) struct Words {
-    pub(crate) fields: Vec<usize>,
-    pub(crate) patterns: Vec<Pattern>,
-    /// They are the whole field or, if the last is a prefix, its beginning.
-    pub(crate) is_anchored: bool,
+pub(crate) struct Term {
+    pub(crate) pattern: Pattern,
+    /// Where it counts, in order; `None` for all text fields.
+    pub(crate) fields: Option<Arc<[usize]>>,
+    /// Then it scores no document.
     pub(crate) is_negated: bool,
 }
 
-#[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Pattern {
-    pub(crate) text: String,
-    pub(crate) matching: Matching,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Matching {
-    Exact,
-    Stem,
-    Prefix,
-    Suffix,
-    Infix,
+impl Term {
+    #[inline]
+    pub(crate) fn is_in(&self, field: u32) -> bool {
+        self.fields.as_ref().is_none_or(|all| all.binary_search(&(field as usize)).is_ok())
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) field: usize,
+    pub(crate) kind: VectorField,
+    pub(crate) vector: Vector,
     pub(crate) point: Point,
     /// The name of the distance in results.
     pub(crate) name: Option<String>,
+    /// See [`VectorField::epsilon`].
+    pub(crate) epsilon: Option<f64>,
+}
+
+impl Target {
+    pub(crate) fn new(field: usize, blob: &[u8], schema: &Schema) -> Result<Target> {
+        let FieldKind::Vector(kind) = schema.fields[field].kind else {
+            return Err(format!("'{}' is no vector field", shown(&schema.fields[field].name)));
+        };
+        let vector = kind.decoded(blob).map_err(|why| format!("the vector of the query {why}"))?;
+        Ok(Target { field, kind, point: Point::new(&vector, &kind), vector, name: None, epsilon: None })
+    }
+
+    /// That of the nearest of these.
+    pub(crate) fn distance(&self, vectors: &[Vector]) -> Option<f64> {
+        vectors.iter().map(|it| self.kind.distance(it, &self.vector)).reduce(f64::min)
+    }
 }
 
 /// `KNN`, from the last target.
@@ -69,4 +100,8 @@ pub(crate) struct Nearest {
     pub(crate) count: usize,
     pub(crate) ef: Option<usize>,
     pub(crate) is_exact: bool,
+}
+
+impl Nearest {
+    pub(crate) const COUNT_MAX: usize = 100_000;
 }

@@ -1,5 +1,6 @@
 //! The options of a vector field, and vectors as clients send them.
 
+use super::distance::{dot, squared_distance};
 use crate::Result;
 use crate::arguments::{Arguments, unsupported};
 use half::{bf16, f16};
@@ -9,6 +10,16 @@ const LINKS_MAX: usize = 128;
 pub(crate) const EF_MAX: usize = 4_096;
 /// Sums of the squares of larger components could overflow.
 const COMPONENT_MAX: f32 = 1e16;
+/// A smaller cosine distance is computed from the difference, so that rounding does not part a vector from itself.
+const NEAR_COSINE: f32 = 1e-4;
+
+/// A checked vector, which has length 1 under the cosine.
+#[derive(Clone, Debug)]
+pub(crate) struct Vector {
+    pub(super) single: Vec<f32>,
+    /// Empty unless its type is `FLOAT64`.
+    pub(super) double: Vec<f64>,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Metric {
@@ -25,10 +36,20 @@ enum Component {
     Float32,
     Float16,
     BrainFloat16,
+    Float64,
+    Int8,
+    Uint8,
 }
 
-const COMPONENTS: [(&str, Component); 3] =
-    [("FLOAT32", Component::Float32), ("FLOAT16", Component::Float16), ("BFLOAT16", Component::BrainFloat16)];
+const COMPONENTS: [(&str, Component); 6] = [
+    ("FLOAT32", Component::Float32),
+    ("FLOAT16", Component::Float16),
+    ("BFLOAT16", Component::BrainFloat16),
+    ("FLOAT64", Component::Float64),
+    ("INT8", Component::Int8),
+    ("UINT8", Component::Uint8),
+];
+const COMPONENT_BYTES: [usize; 6] = [4, 2, 2, 8, 1, 1];
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VectorField {
@@ -41,6 +62,8 @@ pub(crate) struct VectorField {
     pub(crate) links: usize,
     pub(crate) ef_construction: usize,
     pub(crate) ef_runtime: usize,
+    /// A walk for a range goes beyond the radius by this share of it.
+    pub(crate) epsilon: f64,
 }
 
 impl VectorField {
@@ -48,7 +71,7 @@ impl VectorField {
     pub(crate) fn parse(rest: &mut Arguments<'_>) -> Result<VectorField> {
         let has_graph = named(&[("FLAT", false), ("HNSW", true)], "vector algorithm", &rest.word("VECTOR")?)?;
         let (mut component, mut dimensions, mut metric) = (None, None, None);
-        let (mut links, mut ef_construction, mut ef_runtime) = (16, 200, 10);
+        let (mut links, mut ef_construction, mut ef_runtime, mut epsilon) = (16, 200, 10, 0.01);
         let mut list = rest.list("VECTOR")?;
         while let Some(option) = list.option() {
             match option.as_str() {
@@ -58,10 +81,9 @@ impl VectorField {
                 of @ "M" if has_graph => links = list.number(of, 2..=LINKS_MAX)?,
                 of @ "EF_CONSTRUCTION" if has_graph => ef_construction = list.number(of, 1..=EF_MAX)?,
                 of @ "EF_RUNTIME" if has_graph => ef_runtime = list.number(of, 1..=EF_MAX)?,
-                // Hints that nothing needs: each vector is allocated by itself, and a range is always exact.
-                of @ ("INITIAL_CAP" | "BLOCK_SIZE" | "EPSILON") => {
-                    _ = list.number(of, 0.0..=f64::INFINITY)?;
-                }
+                of @ "EPSILON" => epsilon = list.number(of, 0.0..=f64::INFINITY)?,
+                // Hints that nothing needs: each vector is allocated by itself.
+                of @ ("INITIAL_CAP" | "BLOCK_SIZE") => _ = list.number(of, 0.0..=f64::INFINITY)?,
                 other => return unsupported("vector option", other),
             }
         }
@@ -69,44 +91,109 @@ impl VectorField {
             .zip(dimensions)
             .zip(metric)
             .ok_or("a vector field needs TYPE, DIM and DISTANCE_METRIC")?;
-        Ok(VectorField { component, dimensions, metric, has_graph, links, ef_construction, ef_runtime })
+        Ok(VectorField {
+            component,
+            dimensions,
+            metric,
+            has_graph,
+            links,
+            ef_construction,
+            ef_runtime,
+            epsilon,
+        })
     }
 
     pub(crate) fn type_name(&self) -> &'static str {
         COMPONENTS[self.component as usize].0
     }
 
+    pub(crate) fn has_new_type(&self) -> bool {
+        matches!(self.component, Component::Float64 | Component::Int8 | Component::Uint8)
+    }
+
     pub(crate) fn metric_name(&self) -> &'static str {
         METRICS[self.metric as usize].0
     }
 
-    /// The components in little-endian bytes. An error follows the name of the vector.
-    pub(crate) fn decoded(&self, blob: &[u8]) -> Result<Vec<f32>> {
-        let wanted = self.dimensions
-            * if self.component == Component::Float32 { size_of::<f32>() } else { size_of::<f16>() };
-        let halves = blob.as_chunks().0.iter().copied();
-        Ok(match self.component {
+    /// From its components in little-endian bytes. An error follows the name of the vector.
+    pub(crate) fn decoded(&self, blob: &[u8]) -> Result<Vector> {
+        fn each<const N: usize, T>(blob: &[u8], read: impl Fn([u8; N]) -> T) -> Vec<T> {
+            blob.as_chunks().0.iter().copied().map(read).collect()
+        }
+        let wanted = self.dimensions * COMPONENT_BYTES[self.component as usize];
+        self.checked(match self.component {
             _ if blob.len() != wanted => {
                 return Err(format!("has {} bytes, and the index needs {wanted}", blob.len()));
             }
-            Component::Float32 => blob.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect(),
-            Component::Float16 => halves.map(|bytes| f16::from_le_bytes(bytes).to_f32()).collect(),
-            Component::BrainFloat16 => halves.map(|bytes| bf16::from_le_bytes(bytes).to_f32()).collect(),
+            Component::Float64 => return self.prepared(each(blob, f64::from_le_bytes)),
+            Component::Float32 => each(blob, f32::from_le_bytes),
+            Component::Float16 => each(blob, |bytes| f16::from_le_bytes(bytes).to_f32()),
+            Component::BrainFloat16 => each(blob, |bytes| bf16::from_le_bytes(bytes).to_f32()),
+            Component::Int8 => each(blob, |bytes| i8::from_le_bytes(bytes).into()),
+            Component::Uint8 => each(blob, |[byte]| byte.into()),
         })
     }
 
-    /// Checks a vector, and scales it to length 1 for the cosine.
-    pub(crate) fn prepared(&self, mut vector: Vec<f32>) -> Result<Vec<f32>> {
-        if vector.len() != self.dimensions {
-            return Err(format!("has {} dimensions, and the index needs {}", vector.len(), self.dimensions));
-        } else if !vector.iter().all(|component| component.abs() <= COMPONENT_MAX) {
+    /// From the numbers of a JSON array.
+    pub(crate) fn prepared(&self, mut numbers: Vec<f64>) -> Result<Vector> {
+        let vector = self.checked(numbers.iter().map(|it| *it as f32).collect())?;
+        if self.component != Component::Float64 {
+            return Ok(vector);
+        }
+        let length = numbers.iter().map(|it| it * it).sum::<f64>().sqrt();
+        if self.metric == Metric::Cosine && length > 0.0 {
+            numbers.iter_mut().for_each(|component| *component /= length);
+        }
+        Ok(Vector { single: numbers.iter().map(|it| *it as f32).collect(), double: numbers })
+    }
+
+    fn checked(&self, mut single: Vec<f32>) -> Result<Vector> {
+        if single.len() != self.dimensions {
+            return Err(format!("has {} dimensions, and the index needs {}", single.len(), self.dimensions));
+        } else if !single.iter().fold(true, |fits, component| fits & (component.abs() <= COMPONENT_MAX)) {
             return Err(format!("has a component that is no number or beyond {COMPONENT_MAX:e}"));
         }
-        let length = super::distance::dot(&vector, &vector).sqrt();
-        if self.metric == Metric::Cosine && length > 0.0 {
-            vector.iter_mut().for_each(|component| *component /= length);
+        let length = if self.metric == Metric::Cosine { dot(&single, &single).sqrt() } else { 0.0 };
+        if length > 0.0 {
+            single.iter_mut().for_each(|component| *component /= length);
         }
-        Ok(vector)
+        Ok(Vector { single, double: Vec::new() })
+    }
+
+    /// The exact one.
+    pub(crate) fn distance(&self, a: &Vector, b: &Vector) -> f64 {
+        let pairs = a.double.iter().zip(&b.double);
+        let squared_distance = || pairs.clone().map(|(a, b)| (a - b) * (a - b)).sum::<f64>();
+        let product_distance = || 1.0 - pairs.clone().map(|(a, b)| a * b).sum::<f64>();
+        match self.metric {
+            _ if self.component != Component::Float64 => self.metric.distance(&a.single, &b.single).into(),
+            Metric::L2 => squared_distance(),
+            Metric::Cosine if product_distance() < NEAR_COSINE.into() => squared_distance() / 2.0,
+            Metric::Cosine | Metric::InnerProduct => product_distance(),
+        }
+    }
+
+    /// A radius with the precision of its distances.
+    pub(crate) fn rounded(&self, radius: f64) -> f64 {
+        if self.component == Component::Float64 { radius } else { (radius as f32).into() }
+    }
+
+    /// A distance as a score, which is 1 for the same vector.
+    pub(crate) fn similarity(&self, distance: f64) -> f64 {
+        if self.metric == Metric::L2 { 1.0 / (1.0 + distance) } else { 1.0 - distance / 2.0 }
+    }
+}
+
+impl Metric {
+    pub(super) fn distance(self, a: &[f32], b: &[f32]) -> f32 {
+        match self {
+            Metric::L2 => squared_distance(a, b),
+            Metric::InnerProduct => 1.0 - dot(a, b),
+            Metric::Cosine => match 1.0 - dot(a, b) {
+                distance if distance < NEAR_COSINE => squared_distance(a, b) / 2.0,
+                distance => distance,
+            },
+        }
     }
 }
 

@@ -8,14 +8,13 @@
 mod tests;
 
 use super::field::VectorField;
-use super::point::{Point, prefetch};
+use super::point::Point;
 use roaring::RoaringBitmap;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use stdx::hash::mix64;
+use stdx::prefetch::prefetch_address;
 
-/// The least width of a search unless its query names one. Redis's default of 10 misses every tenth neighbour.
-const EF_MIN: usize = 64;
 /// A walk that has measured so many gives up, as under a filter that few pass.
 const MEASURED_MAX: usize = 16 * 1024;
 /// A neighbour is left out only if a chosen one is nearer to it by this factor (as in DiskANN).
@@ -50,20 +49,32 @@ struct Node {
     links: Box<[Vec<u32>]>,
 }
 
-pub(crate) struct Vectors {
+pub(super) struct Graph {
     field: VectorField,
-    /// By document.
+    /// By id.
     nodes: Vec<Option<Node>>,
-    /// Those that no walk finds: under FLAT, all.
-    pub(crate) unlinked: RoaringBitmap,
+    /// Those that wait for their links. Under FLAT none does, and none has any.
+    pub(super) unlinked: RoaringBitmap,
     /// The linked ones by their top level. Walks begin at the last.
     by_level: BTreeSet<(u8, u32)>,
     insertions: u64,
 }
 
-impl Vectors {
-    pub(crate) fn new(field: VectorField) -> Vectors {
-        Vectors {
+/// A vector, and its neighbours by level.
+pub(super) struct Links(u32, Vec<Vec<u32>>);
+
+/// What a walk looks for.
+struct Goal<'a, D> {
+    distance: D,
+    /// It finds so many that it `accepts`, and all within the radius.
+    ef: usize,
+    radius: f32,
+    accepts: &'a dyn Fn(u32) -> bool,
+}
+
+impl Graph {
+    pub(super) fn new(field: VectorField) -> Graph {
+        Graph {
             field,
             nodes: Vec::new(),
             unlinked: RoaringBitmap::new(),
@@ -73,30 +84,28 @@ impl Vectors {
     }
 
     #[inline]
-    pub(crate) fn point(&self, id: u32) -> Option<&Point> {
-        Some(&self.nodes.get(id as usize)?.as_ref()?.point)
+    pub(super) fn point(&self, id: u32) -> &Point {
+        &self.node(id).point
     }
 
-    /// Sets the vector of a document, and returns its memory. An unchanged one keeps its links.
-    pub(crate) fn set(&mut self, id: u32, vector: Vec<f32>) -> usize {
-        let point = Point::stored(vector, &self.field);
-        let link_bytes = if self.field.has_graph {
-            2 * size_of::<Vec<u32>>() + self.links_max(0) * size_of::<u32>()
-        } else {
-            0
-        };
-        let bytes = size_of::<Node>() + point.memory_bytes() + link_bytes;
-        if self.point(id) != Some(&point) {
+    /// Sets a vector, and returns its memory. An unchanged one keeps its links.
+    pub(super) fn set(&mut self, id: u32, point: Point) -> usize {
+        let link_bytes = 2 * size_of::<Vec<u32>>() + self.links_max(0) * size_of::<u32>();
+        let bytes =
+            size_of::<Node>() + point.memory_bytes() + if self.field.has_graph { link_bytes } else { 0 };
+        self.nodes.resize_with(self.nodes.len().max(id as usize + 1), || None);
+        if self.nodes[id as usize].as_ref().is_none_or(|node| node.point != point) {
             self.remove(id);
-            self.nodes.resize_with(self.nodes.len().max(id as usize + 1), || None);
             self.nodes[id as usize] = Some(Node { point, links: Box::default() });
-            self.unlinked.insert(id);
+            self.unlinked.extend(self.field.has_graph.then_some(id));
         }
         bytes
     }
 
-    pub(crate) fn remove(&mut self, id: u32) {
-        let Some(Node { links, .. }) = self.nodes.get_mut(id as usize).and_then(Option::take) else { return };
+    /// Returns about the nanoseconds that it took.
+    pub(super) fn remove(&mut self, id: u32) -> usize {
+        let Some(Node { links, point }) = self.nodes[id as usize].take() else { return 0 };
+        let cost = links.first().map_or(0, |links| links.len().pow(2) * point.cost());
         self.unlinked.remove(id);
         for (level, mut neighbours) in links.into_iter().enumerate() {
             self.by_level.remove(&(level as u8, id));
@@ -112,68 +121,63 @@ impl Vectors {
                 }
             }
         }
+        cost
     }
 
-    /// The estimated nanoseconds that it takes to remove this vector.
-    pub(crate) fn removal_cost(&self, id: u32) -> usize {
-        self.at(id, 0).map_or(0, |node| node.links[0].len().pow(2) * node.point.cost())
-    }
-
-    pub(crate) fn has_unlinked(&self) -> bool {
-        self.field.has_graph && !self.unlinked.is_empty()
-    }
-
-    /// Links one vector into the graph.
-    pub(crate) fn link_one(&mut self) {
-        let Some(id) = self.unlinked.min() else { return };
-        self.unlinked.remove(id);
-        self.insertions += 1;
-        let top = (u64::MAX / mix64(self.insertions).max(1)).ilog(self.field.links as u64) as usize;
-        let point = &self.node(id).point;
-        let mut entry = self.descend(point, top);
+    /// Finds the neighbours of a vector that waits for them.
+    pub(super) fn next_links(&self) -> Option<Links> {
+        let id = self.unlinked.min()?;
+        let top = (u64::MAX / mix64(self.insertions + 1).max(1)).ilog(self.field.links as u64) as usize;
+        let (point, ef) = (self.point(id), self.field.ef_construction.max(self.field.links));
+        let goal = Goal {
+            distance: |other: &Point| point.link_distance(other),
+            ef,
+            radius: f32::MIN,
+            accepts: &|_| true,
+        };
+        let mut entry = self.descend(&goal.distance, top);
         let mut links = vec![Vec::new(); top + 1];
         for level in (0..=top).rev() {
             if let Some(from) = entry.filter(|from| self.at(from.id(), level).is_some()) {
-                let (found, _) =
-                    self.walk(point, from, level, self.field.ef_construction.max(self.field.links), &|_| {
-                        true
-                    });
+                let (found, _) = self.walk(&goal, from, level);
                 links[level] = self.diverse(&found, level, self.field.links * 3 / 2);
                 entry = found.first().copied();
             }
         }
-        let back: Vec<_> = links
-            .iter()
-            .enumerate()
-            .flat_map(|(level, all)| all.iter().map(move |other| (*other, level)))
-            .collect();
-        self.nodes[id as usize].as_mut().expect("it was just read").links = links.into();
-        self.by_level.insert((top as u8, id));
+        Some(Links(id, links))
+    }
+
+    /// Nothing may have changed since [`Graph::next_links`].
+    pub(super) fn link(&mut self, Links(id, links): Links) {
+        self.unlinked.remove(id);
+        self.insertions += 1;
+        self.by_level.insert((links.len() as u8 - 1, id));
+        let back: Vec<_> =
+            (0..).zip(&links).flat_map(|(level, all)| all.iter().map(move |other| (*other, level))).collect();
+        self.nodes[id as usize].as_mut().expect("it waited for its links").links = links.into();
         back.into_iter().for_each(|(other, level)| self.add_link(other, id, level));
     }
 
-    /// Linked vectors among which the `count` nearest accepted ones most likely are. `None` if the walk cannot tell.
-    pub(crate) fn candidates(
+    /// About the `ef` nearest linked vectors that it `accepts`, and all within the radius. `None` if it has given up.
+    pub(super) fn search(
         &self,
         point: &Point,
-        count: usize,
-        ef: Option<usize>,
+        ef: usize,
+        radius: f32,
         accepts: &dyn Fn(u32) -> bool,
-    ) -> Option<impl Iterator<Item = u32> + use<>> {
-        let ef = ef.unwrap_or(self.field.ef_runtime.max(EF_MIN).max(2 * count)).max(count);
-        let (found, has_ended) = self.walk(point, self.descend(point, 0)?, 0, ef, accepts);
-        // Quantization moves a vector by a few ranks.
-        (has_ended && found.len() == ef)
-            .then(|| found.into_iter().take(count + count.max(ef / 4)).map(Near::id))
+    ) -> Option<Vec<u32>> {
+        let goal = Goal { distance: |other: &Point| point.rough_distance(other), ef, radius, accepts };
+        let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0)?, 0);
+        has_ended.then(|| found.into_iter().map(Near::id).collect())
     }
 
     /// The nearest node above a level, or else the top one.
-    fn descend(&self, point: &Point, to: usize) -> Option<Near> {
+    fn descend(&self, distance: &impl Fn(&Point) -> f32, to: usize) -> Option<Near> {
         let &(top, entry) = self.by_level.last()?;
-        let mut best = self.near(point, entry);
+        let mut best = Near::new(distance(self.point(entry)), entry);
         for level in (to + 1..=top.into()).rev() {
             while let Some(nearer) =
-                self.measured_links(point, best.id(), level).min().filter(|it| *it < best)
+                self.measured_links(distance, best.id(), level).min().filter(|it| *it < best)
             {
                 best = nearer;
             }
@@ -181,15 +185,9 @@ impl Vectors {
         Some(best)
     }
 
-    /// Up to `ef` accepted nodes, the nearest first, and false if it has given up.
-    fn walk(
-        &self,
-        point: &Point,
-        from: Near,
-        level: usize,
-        ef: usize,
-        accepts: &dyn Fn(u32) -> bool,
-    ) -> (Vec<Near>, bool) {
+    /// The nodes, the nearest first, and false if it has given up.
+    fn walk(&self, goal: &Goal<'_, impl Fn(&Point) -> f32>, from: Near, level: usize) -> (Vec<Near>, bool) {
+        let (&Goal { ref distance, ef, accepts, .. }, edge) = (goal, Near::new(goal.radius, u32::MAX));
         let mut seen = vec![0u64; self.nodes.len().div_ceil(64)];
         let mut is_new = |id: u32| {
             let (word, bit) = (&mut seen[id as usize / 64], 1 << (id % 64));
@@ -200,24 +198,24 @@ impl Vectors {
         let mut found: BinaryHeap<Near> = accepts(from.id()).then_some(from).into_iter().collect();
         let (mut fresh, mut measured) = (Vec::new(), 0);
         let is_near = |found: &BinaryHeap<Near>, near: &Near| {
-            found.len() < ef || found.peek().is_some_and(|last| near <= last)
+            found.len() < ef || found.peek().is_some_and(|last| *near <= edge.max(*last))
         };
         while let Some(Reverse(next)) =
             open.pop().filter(|it| is_near(&found, &it.0) && measured < MEASURED_MAX)
         {
             let links = self.node(next.id()).links[level].iter().filter(|id| is_new(**id));
             fresh.extend(links.filter_map(|id| Some((*id, self.at(*id, level)?))));
-            fresh.iter().for_each(|(_, node)| node.point.prefetch_rough());
+            fresh.iter().for_each(|(_, node)| node.point.prefetch());
             measured += fresh.len();
             for (id, node) in fresh.drain(..) {
-                let near = Near::new(point.rough_distance(&node.point), id);
+                let near = Near::new(distance(&node.point), id);
                 if is_near(&found, &near) {
-                    prefetch(&node.links);
+                    prefetch_address(node.links.as_ptr().cast::<u8>());
                     open.push(Reverse(near));
                     if accepts(id) {
                         found.push(near);
                     }
-                    if found.len() > ef {
+                    if found.len() > ef && found.peek().is_some_and(|last| *last > edge) {
                         found.pop();
                     }
                 }
@@ -233,8 +231,10 @@ impl Vectors {
         } else if node.links[level].len() < most {
             return self.links_mut(from, level).push(to);
         }
-        let mut all: Vec<Near> =
-            self.measured_links(&node.point, from, level).chain([self.near(&node.point, to)]).collect();
+        let mut all: Vec<Near> = self
+            .measured_links(&|other| node.point.link_distance(other), from, level)
+            .chain([self.near(&node.point, to)])
+            .collect();
         all.sort_unstable();
         // With room for the next few.
         *self.links_mut(from, level) = self.diverse(&all, level, most - most / 8);
@@ -260,9 +260,14 @@ impl Vectors {
         chosen
     }
 
-    fn measured_links(&self, point: &Point, of: u32, level: usize) -> impl Iterator<Item = Near> {
+    fn measured_links(
+        &self,
+        distance: &impl Fn(&Point) -> f32,
+        of: u32,
+        level: usize,
+    ) -> impl Iterator<Item = Near> {
         let links = self.node(of).links[level].iter();
-        links.filter_map(move |id| Some(Near::new(point.rough_distance(&self.at(*id, level)?.point), *id)))
+        links.filter_map(move |id| Some(Near::new(distance(&self.at(*id, level)?.point), *id)))
     }
 
     fn links_max(&self, level: usize) -> usize {
@@ -270,7 +275,7 @@ impl Vectors {
     }
 
     fn near(&self, point: &Point, id: u32) -> Near {
-        Near::new(point.rough_distance(&self.node(id).point), id)
+        Near::new(point.link_distance(self.point(id)), id)
     }
 
     /// The node that a link leads to, if any.

@@ -1,115 +1,143 @@
-//! One vector. A graph is walked by copies of one byte for each dimension, and its results are then measured exactly.
+//! A vector as an index has it. A long one has one byte for each dimension, and only its key has it exactly.
 
 use super::distance::{dot, dot_of_bytes, squared_distance};
-use super::field::{Metric, VectorField};
+use super::field::{Metric, Vector, VectorField};
 use stdx::allocator::class_bytes;
 use stdx::prefetch::prefetch_address;
 
 /// With fewer, the errors of rounding do not cancel out.
 const QUANTIZED_DIMENSIONS_MIN: usize = 128;
-/// More than floating-point arithmetic can change a cosine by.
-const ROUNDING_MAX: f32 = 1e-3;
+/// More than floating-point arithmetic can change a sum by, as a share of the sizes of its terms.
+const ROUNDING_MAX: f32 = 1e-4;
 const LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES_MAX: usize = 512;
 
 #[derive(Clone, PartialEq, Debug)]
+enum Components {
+    Floats(Box<[f32]>),
+    /// Each is to be multiplied by the scale.
+    Bytes(Box<[i8]>, f32),
+}
+
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Point {
-    exact: Box<[f32]>,
-    /// Empty if it is not quantized.
-    bytes: Box<[i8]>,
-    scale: f32,
-    /// Half of its squared length, if it is [`Point::stored`] under inner product.
-    half_square: Option<f32>,
+    components: Components,
+    /// Of the exact vector, and of its difference from these components.
+    length: f32,
+    error: f32,
     metric: Metric,
 }
 
+/// The exact distance is off by at most the error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Estimate {
+    pub(crate) distance: f32,
+    pub(crate) error: f32,
+}
+
+impl Estimate {
+    pub(crate) const UNKNOWN: Estimate = Estimate { distance: 0.0, error: f32::INFINITY };
+
+    pub(crate) fn least(self) -> f64 {
+        f64::from(self.distance) - f64::from(self.error)
+    }
+
+    pub(crate) fn most(self) -> f64 {
+        f64::from(self.distance) + f64::from(self.error)
+    }
+}
+
 impl Point {
-    pub(crate) fn new(exact: Vec<f32>, field: &VectorField) -> Point {
+    pub(crate) fn new(vector: &Vector, field: &VectorField) -> Point {
+        let (exact, metric) = (&vector.single[..], field.metric);
+        let length = dot(exact, exact).sqrt();
         // Under L2, vectors may be far longer than they are apart.
-        let is_quantized = (field.metric == Metric::Cosine || field.has_graph && field.metric != Metric::L2)
-            && exact.len() >= QUANTIZED_DIMENSIONS_MIN;
-        let quantized = if is_quantized { &exact[..] } else { &[] };
-        let scale = quantized.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
-        let bytes =
-            quantized.iter().map(|it| ((it / scale + 0.5f32.copysign(*it)) as i8).max(-i8::MAX)).collect();
-        Point { exact: exact[..].into(), bytes, scale, half_square: None, metric: field.metric }
-    }
-
-    /// One for a graph, which is linked by Euclidean distance under inner product. By that product, only the longest
-    /// vectors would get links, and no walk would reach the others once those are removed.
-    pub(super) fn stored(exact: Vec<f32>, field: &VectorField) -> Point {
-        let half_square = (field.metric == Metric::InnerProduct).then(|| dot(&exact, &exact) / 2.0);
-        Point { half_square, ..Point::new(exact, field) }
-    }
-
-    pub(crate) fn distance(&self, other: &Point) -> f32 {
-        match self.metric {
-            Metric::L2 => squared_distance(&self.exact, &other.exact),
-            Metric::InnerProduct => 1.0 - dot(&self.exact, &other.exact),
-            Metric::Cosine => match 1.0 - dot(&self.exact, &other.exact) {
-                // Rounding must not part a vector from itself.
-                distance if distance < 1e-4 => squared_distance(&self.exact, &other.exact) / 2.0,
-                distance => distance,
-            },
+        if metric == Metric::L2 || exact.len() < QUANTIZED_DIMENSIONS_MIN {
+            let error =
+                if vector.double.is_empty() { 0.0 } else { (length * f32::EPSILON).max(f32::MIN_POSITIVE) };
+            return Point { components: Components::Floats(exact.into()), length, error, metric };
         }
+        let scale = exact.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
+        let bytes: Box<[i8]> =
+            exact.iter().map(|it| ((it / scale + 0.5f32.copysign(*it)) as i8).max(-i8::MAX)).collect();
+        let rounded: Vec<f32> = bytes.iter().map(|it| f32::from(*it) * scale).collect();
+        let error = squared_distance(exact, &rounded).sqrt().max(f32::MIN_POSITIVE);
+        Point { components: Components::Bytes(bytes, scale), length, error, metric }
     }
 
     #[inline]
     pub(super) fn rough_distance(&self, other: &Point) -> f32 {
-        let base = self.half_square.zip(other.half_square).map(|(a, b)| a + b);
-        if self.bytes.is_empty() {
-            return if base.is_some() {
-                squared_distance(&self.exact, &other.exact)
-            } else {
-                self.distance(other)
-            };
-        }
-        base.unwrap_or(1.0) - dot_of_bytes(&self.bytes, &other.bytes) as f32 * self.scale * other.scale
-    }
-
-    /// The distance, if it is at most `most`. Most cosines are ruled out by the bytes, a quarter of the memory.
-    pub(crate) fn distance_within(&self, other: &Point, most: f64) -> Option<f64> {
-        if self.has_error_bound() {
-            // Each component is off by at most half of the scale. By Cauchy and Schwarz, for unit vectors:
-            let half_root = (self.bytes.len() as f32).sqrt() / 2.0;
-            let (a, b) = (self.scale * half_root, other.scale * half_root);
-            if f64::from(self.rough_distance(other) - (a + b + a * b + ROUNDING_MAX)) > most {
-                return None;
+        match (&self.components, &other.components) {
+            (Components::Bytes(a, a_scale), Components::Bytes(b, b_scale)) => {
+                1.0 - dot_of_bytes(a, b) as f32 * a_scale * b_scale
             }
+            (Components::Floats(a), Components::Floats(b)) => self.metric.distance(a, b),
+            _ => unreachable!("the vectors of a field have one form"),
         }
-        Some(f64::from(self.distance(other))).filter(|distance| *distance <= most)
     }
 
+    /// What a graph is linked by. Under inner product that is the Euclidean distance: by the product, only the longest
+    /// vectors would get links, and no walk would reach the others once those are removed.
     #[inline]
-    fn has_error_bound(&self) -> bool {
-        self.metric == Metric::Cosine && !self.bytes.is_empty()
+    pub(super) fn link_distance(&self, other: &Point) -> f32 {
+        match (self.metric, &self.components, &other.components) {
+            (Metric::InnerProduct, Components::Floats(a), Components::Floats(b)) => squared_distance(a, b),
+            (Metric::InnerProduct, ..) => {
+                (self.length.powi(2) + other.length.powi(2)) / 2.0 + (self.rough_distance(other) - 1.0)
+            }
+            _ => self.rough_distance(other),
+        }
+    }
+
+    /// The error follows from the inequalities of the triangle, and of Cauchy and Schwarz.
+    #[inline]
+    pub(super) fn estimate(&self, other: &Point) -> Estimate {
+        let (distance, errors) = (self.rough_distance(other), self.error + other.error);
+        let error = if errors == 0.0 {
+            0.0
+        } else if self.metric == Metric::L2 {
+            (2.0 * distance.sqrt() + errors) * errors + distance * ROUNDING_MAX + f32::MIN_POSITIVE
+        } else {
+            let rounding = (1.0 + self.length * other.length) * ROUNDING_MAX;
+            self.error * (other.length + other.error) + other.error * self.length + rounding
+        };
+        Estimate { distance, error }
+    }
+
+    /// The share of an [`Estimate::error`] that is hardly ever exceeded: the errors of the components cancel out.
+    pub(crate) fn likely_error_share(&self) -> f32 {
+        /// About so many standard deviations.
+        const DEVIATIONS: f32 = 3.0;
+        if let Components::Bytes(bytes, _) = &self.components {
+            DEVIATIONS / (bytes.len() as f32).sqrt()
+        } else {
+            1.0
+        }
     }
 
     /// About the nanoseconds of a distance.
     pub(crate) fn cost(&self) -> usize {
-        20 + self.exact.len() / 3
-    }
-
-    /// For [`Point::distance_within`].
-    #[inline]
-    pub(crate) fn prefetch(&self) {
-        if self.has_error_bound() { prefetch(&self.bytes) } else { prefetch(&self.exact) }
+        30 + self.bytes().1 / 10
     }
 
     #[inline]
-    pub(super) fn prefetch_rough(&self) {
-        if self.bytes.is_empty() { self.prefetch() } else { prefetch(&self.bytes) }
+    pub(super) fn prefetch(&self) {
+        let (start, len) = self.bytes();
+        (0..len.min(PREFETCHED_BYTES_MAX))
+            .step_by(LINE_BYTES)
+            .for_each(|at| prefetch_address(start.wrapping_add(at)));
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        class_bytes(size_of_val(&*self.exact)) + class_bytes(self.bytes.len())
+        class_bytes(self.bytes().1)
     }
-}
 
-#[inline]
-pub(super) fn prefetch<T>(items: &[T]) {
-    for offset in (0..size_of_val(items).min(PREFETCHED_BYTES_MAX)).step_by(LINE_BYTES) {
-        prefetch_address(items.as_ptr().cast::<u8>().wrapping_add(offset));
+    #[inline]
+    fn bytes(&self) -> (*const u8, usize) {
+        match &self.components {
+            Components::Floats(floats) => (floats.as_ptr().cast(), size_of_val(&**floats)),
+            Components::Bytes(bytes, _) => (bytes.as_ptr().cast(), bytes.len()),
+        }
     }
 }
 
@@ -119,16 +147,24 @@ mod tests {
     use crate::arguments::Arguments;
 
     #[test]
-    fn the_bytes_rule_out_no_vector_that_is_near_enough() {
-        let words =
-            ["FLAT", "6", "TYPE", "FLOAT32", "DIM", "256", "DISTANCE_METRIC", "COSINE"].map(str::as_bytes);
-        let field = VectorField::parse(&mut Arguments(&words)).unwrap();
-        // Beside a first component of 127, all others are rounded in the same direction.
-        let points = [0.0, 0.49, -0.51, 1.49, 63.49, 127.0, -127.0]
-            .map(|rest| Point::new(field.prepared([vec![127.0], vec![rest; 255]].concat()).unwrap(), &field));
-        for (a, b) in points.iter().flat_map(|a| points.iter().map(move |b| (a, b))) {
-            let exact = f64::from(a.distance(b));
-            assert_eq!([exact, exact - 1e-6].map(|most| a.distance_within(b, most)), [Some(exact), None]);
+    fn the_exact_distance_is_within_the_error_of_the_estimate() {
+        for (kind, metric) in
+            ["FLOAT32", "FLOAT64"].into_iter().flat_map(|it| ["COSINE", "IP", "L2"].map(|by| (it, by)))
+        {
+            let words =
+                ["FLAT", "6", "TYPE", kind, "DIM", "256", "DISTANCE_METRIC", metric].map(str::as_bytes);
+            let field = VectorField::parse(&mut Arguments(&words)).unwrap();
+            // Beside a first component of 127, all others are rounded in the same direction.
+            let vectors = [0.0, 0.49, 0.490_000_001, -0.51, 1.49, 63.49, 127.0, -127.0]
+                .map(|rest| field.prepared([vec![127.0], vec![rest; 255]].concat()).unwrap());
+            for (a, b) in vectors.iter().flat_map(|a| vectors.iter().map(move |b| (a, b))) {
+                let (exact, estimate) =
+                    (field.distance(a, b), Point::new(a, &field).estimate(&Point::new(b, &field)));
+                assert!(
+                    (estimate.least()..=estimate.most()).contains(&exact),
+                    "{kind} {metric}: {exact}, {estimate:?}"
+                );
+            }
         }
     }
 }

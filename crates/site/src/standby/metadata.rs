@@ -124,11 +124,31 @@ impl Metadata {
     async fn adopt_indexes(&self, cx: &Context, own: &mut Connection<'_>) -> Result<()> {
         let stores = cx.shared.stores();
         let present = || stores.indexes().values();
-        let drops = present()
-            .filter(|it| !self.indexes.contains(it))
-            .map(|it| (it, vec![b"FT.DROPINDEX", it.name.as_bytes()]));
-        let new = self.indexes.iter().filter(|it| !present().any(|known| known == *it));
-        for (index, command) in drops.chain(new.map(|it| (it, commands::search::create_command(it)))) {
+        let is_same = |a: &IndexDefinition, b: &IndexDefinition| {
+            (a.db, &a.name, &a.arguments) == (b.db, &b.name, &b.arguments)
+        };
+        // A name may have gone from an alias to an index, so all removals come first.
+        let (mut removals, mut additions) = (Vec::new(), Vec::new());
+        for known in present() {
+            match self.indexes.iter().find(|it| is_same(it, known)) {
+                None => removals.push((known, vec![b"FT.DROPINDEX", known.name.as_bytes()])),
+                Some(_) => {
+                    // One that has only moved is never missing.
+                    let stays = |alias: &&String| {
+                        self.indexes.iter().any(|it| it.db == known.db && it.aliases.contains(alias))
+                    };
+                    let gone = known.aliases.iter().filter(|alias| !stays(alias));
+                    removals.extend(gone.map(|alias| (known, vec![b"FT.ALIASDEL", alias.as_bytes()])));
+                }
+            }
+        }
+        for index in self.indexes.iter().filter(|it| !present().any(|known| known == *it)) {
+            let exists = present().any(|known| is_same(known, index));
+            additions.extend(
+                commands::search::commands_of(index).into_iter().skip(exists.into()).map(|it| (index, it)),
+            );
+        }
+        for (index, command) in removals.into_iter().chain(additions) {
             own.ask(&["SELECT", &index.db.to_string()]).await?;
             own.ask(&command).await.with_context(|| format!("the index {:?}", index.name))?;
             own.ask(&["SELECT", "0"]).await?;

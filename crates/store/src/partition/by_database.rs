@@ -22,7 +22,7 @@ impl Partition {
     /// The databases whose [`Partition::data_bytes`] may have changed since the last call.
     pub fn take_changed_databases(&mut self) -> DatabaseSet {
         let mut changed = self.databases.take_changed();
-        self.indexed.iter().for_each(|it| changed.insert(it.database()));
+        self.indexed.bytes.iter().for_each(|(db, _)| changed.insert(*db));
         changed
     }
 

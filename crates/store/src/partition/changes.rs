@@ -88,11 +88,11 @@ impl Partition {
                 if self.probes.is_some() {
                     self.raise_probes(db, key, how);
                 }
-                let len = (!self.indexed.is_empty()).then(|| self.len(db));
+                let covered = self.covered(db, key, at);
                 let tracked = self.tracked_len(db);
                 let result = change(self);
-                if let Some(len) = len {
-                    self.note_for_indexes(db, key, len);
+                if let Some(covered) = covered {
+                    self.note_for_indexes(db, key, at, covered);
                 }
                 if self.compression.is_some() && (how.is_of_value() || matches!(how, KeyChange::Rollback)) {
                     self.place_written(db, key, at, !matches!(how, KeyChange::Value));

@@ -164,7 +164,7 @@ fn restore_indexes(target: &mut Target, contents: &Contents) -> Result<String> {
             }
             ask(&[b"FT.DROPINDEX", name])?;
         }
-        ask(&commands::search::create_command(index))?;
+        commands::search::commands_of(index).iter().try_for_each(|command| ask(command).map(drop))?;
     }
     Ok(if contents.metadata.indexes.is_empty() {
         String::new()

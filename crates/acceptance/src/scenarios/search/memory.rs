@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use stdx::Random;
 
 const LIMIT_BYTES: f64 = 24.0 * 1024.0 * 1024.0;
-/// Their index takes three times the limit, so a fifth of them fit.
-const KEYS: u64 = 5_000;
+/// Their index takes twice the limit, so a third of them fit.
+const KEYS: u64 = 15_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CREATE: &str = "FT.CREATE i SCHEMA t TEXT";
 const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
@@ -33,7 +33,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.at_most("memory under noeviction", percent(client, "used_memory")?, 110.0, "%");
 
     call(client, "CONFIG SET maxmemory-policy allkeys-lru")?;
-    report.at_least("keys found under allkeys-lru", count_past(client, "Timeout")?.parse()?, 700.0, "");
+    report.at_least("keys found under allkeys-lru", count_past(client, "Timeout")?.parse()?, 3_500.0, "");
 
     // Each word outlives the first key that had it.
     call(client, "FLUSHALL SYNC")?;

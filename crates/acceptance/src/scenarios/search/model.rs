@@ -46,6 +46,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             "FT.CREATE j ON JSON PREFIX 1 d: SCHEMA $.t AS t TEXT $.g[*] AS g TAG $.n AS n NUMERIC $.v AS v VECTOR HNSW {VECTOR}"
         ),
     )?;
+    call(&mut client, "FT.ALIASADD documents j")?;
     model.play(&mut client, "one node")?;
 
     (0..2).try_for_each(|_| cluster.add_node().map(drop))?;
@@ -111,6 +112,7 @@ impl Model {
 
         call(&mut client, "FLUSHALL")?;
         call(&mut client, "FT.CREATE h SCHEMA other TAG")?;
+        call(&mut client, "FT.ALIASADD j h")?;
         call(&mut client, &format!("REPLICAOF {} {}", from.ip(), from.port()))?;
         let began = Instant::now();
         while !text(&call(&mut client, "INFO replication")?).contains("master_link_status:up")
@@ -177,7 +179,7 @@ impl Model {
             .concat()
         };
         let mut commands = Vec::new();
-        for index in ["h", "j"] {
+        for index in ["h", "documents"] {
             commands.push(ask("FT.SEARCH", index, "run | node", "NOCONTENT WITHSCORES LIMIT 0 1000"));
             for (query, _) in &queries {
                 commands.push(ask("FT.SEARCH", index, query, "NOCONTENT SORTBY n DESC LIMIT 2 30"));
@@ -243,16 +245,21 @@ fn expected(mut matches: Vec<(&String, &Document)>) -> [String; 3] {
 fn check_scores(reply: &str, documents: &Documents) -> Result<()> {
     let count = documents.len() as f64;
     let mean_length = documents.values().map(|it| it.words().len()).sum::<usize>() as f64 / count;
-    let stems = ["run", "node"]
-        .map(|stem| (stem, documents.values().filter(|it| it.count_stem(stem) > 0).count() as f64));
+    // A word and the others with its stem are two terms.
+    let frequencies = |it: &Document| {
+        let count = |word| it.words().into_iter().filter(|own| *own == word).count();
+        [count("run"), it.count_stem("run") - count("run"), count("node")]
+    };
+    let with_terms = [0, 1, 2]
+        .map(|term| (term, documents.values().filter(|it| frequencies(it)[term] > 0).count() as f64));
     for [key, score] in reply.split(' ').skip(1).collect::<Vec<_>>().as_chunks().0 {
         let document = documents.get(*key).ok_or_else(|| format!("{key} does not exist: {reply}"))?;
-        let expected = stems.map(|(stem, with_it)| {
-            let (frequency, length) = (document.count_stem(stem) as f64, document.words().len() as f64);
+        let expected = with_terms.map(|(term, with_it)| {
+            let (frequency, length) = (frequencies(document)[term] as f64, document.words().len() as f64);
             ((count + 1.0) / (with_it + 0.5)).ln() * frequency * 2.2
                 / (frequency + 0.3 + 0.9 * length / mean_length)
         });
-        if (score.parse::<f64>()? - expected[0] - expected[1]).abs() > 1e-9 {
+        if (score.parse::<f64>()? - expected.iter().sum::<f64>()).abs() > 1e-9 {
             return Err(format!("{key} scores {score}, and not the sum of {expected:?}").into());
         }
     }

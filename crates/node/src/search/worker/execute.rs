@@ -2,7 +2,9 @@
 
 use crate::execute::Executed;
 use crate::partition::Refusal;
-use crate::search::execute::{Search, SearchJob, Status, result_bytes_max};
+use crate::search::execute::{
+    Search, SearchJob, Status, TIME_SHARE, partitions_of, result_bytes_max, timed_out_waiting,
+};
 use crate::search::wire::{Phase, SearchShare};
 use crate::wire::Route;
 use crate::worker::execute::LocalRunner;
@@ -11,12 +13,12 @@ use commands::acl::FoundKeys;
 use commands::search::request_of;
 use commands::table::SearchOp;
 use protocol::Reply;
-use search::Partial;
+use search::{Context, Pace, Partial};
 use std::sync::Arc;
 
 const MALFORMED: &str = "a node has sent a malformed search";
-/// A search may take this share of `forward-timeout-ms`: after half, a peer's request would be returned.
-const TIME_SHARE: f64 = 0.4;
+/// The client's node begins again after this error, also of release 0.2.0.
+pub(super) const DROPPED: &str = "no such index: it has just been dropped";
 
 impl LocalRunner<'_> {
     /// It is refused for now while its job runs. The reply is an array of one encoded [`Partial`].
@@ -32,10 +34,19 @@ impl LocalRunner<'_> {
         if self.queues.searches.get(reply_to).is_none_or(|job| job.search.routes != routes) {
             self.queues.searches.take(reply_to);
             let share = SearchShare::decode(call.args.as_slice());
-            if self.queues.searches.is_full()
-                || share.as_ref().is_some_and(|it| it.index > self.env.routing.map.stores().version())
-            {
+            let time_max = self.env.node.config.forward_timeout.mul_f64(TIME_SHARE);
+            if share.as_ref().is_some_and(|it| it.index > self.env.routing.map.stores().version()) {
                 return Err(Refusal::NotNow);
+            } else if let Some(index) = share.as_ref().and_then(|it| self.env.shared.indexes.get(it.index))
+                && self.queues.searches.is_full(&index)
+            {
+                // When those before it give up waiting for the index, it does too, or it would time out in line.
+                if self.env.now >= *index.giving_up_until.lock() {
+                    return Err(Refusal::NotNow);
+                }
+                let partitions = partitions_of(routes, &self.env.partition_locks);
+                reply.error(&format!("ERR {}", timed_out_waiting(&index, &partitions, time_max)));
+                return Ok(Executed::default());
             }
             let awaited = self.executor(meta, reply_to, |executor| executor.begin_search(routes))?;
             let search = match self.search_of(call, op, share, routes) {
@@ -45,11 +56,7 @@ impl LocalRunner<'_> {
                     return Ok(Executed::default());
                 }
             };
-            let mut job = SearchJob::new(
-                search,
-                self.env.now,
-                self.env.node.config.forward_timeout.mul_f64(TIME_SHARE),
-            );
+            let mut job = SearchJob::new(search, self.env.now, time_max);
             job.advance(self.env.now);
             self.queues.searches.keep(reply_to, job);
         }
@@ -59,7 +66,7 @@ impl LocalRunner<'_> {
         match self.queues.searches.take(reply_to).and_then(|job| job.result).expect("it was just seen") {
             Ok(found) => {
                 reply.array(1);
-                reply.bulk_owned(found.encode());
+                reply.bulk_owned(found);
             }
             Err(why) => reply.error(&format!("ERR {why}")),
         }
@@ -74,15 +81,21 @@ impl LocalRunner<'_> {
         routes: &[Route],
     ) -> search::Result<Search> {
         let SearchShare { arguments, phase, index, statistics, caller } = share.ok_or(MALFORMED)?;
-        let index = self.env.shared.indexes.get(index).ok_or("no such index: it has just been dropped")?;
+        let index = self.env.shared.indexes.get(index).ok_or(DROPPED)?;
         let command = if phase == Phase::KeysToDelete {
             commands::table::lookup(b"ft.dropindex").ok_or(MALFORMED)?
         } else {
             call.command
         };
         let user = caller.map(|caller| self.scripts.read_caller(self.env, &caller).user);
-        let mut sums = (!statistics.is_empty()).then(Partial::default);
-        sums.iter_mut().try_for_each(|sums| sums.add(statistics)).ok_or(MALFORMED)?;
+        let (mut told, mut context) = (Partial::default(), Context::default());
+        if !statistics.is_empty() {
+            search::finish(told.add(statistics, &mut Pace::default()))
+                .0
+                .and_then(|()| context.add(&told))
+                .ok_or(MALFORMED)?;
+        }
+        let transaction = context.transaction.as_deref().map(|id| id.try_into().map_err(|_| MALFORMED));
         Ok(Search {
             clock: self.env.node.clock.clone(),
             bytes_max: result_bytes_max(&self.env.memory.usage),
@@ -91,7 +104,10 @@ impl LocalRunner<'_> {
             phase,
             request: request_of(op, arguments, &index.schema)?,
             index,
-            statistics: sums,
+            transaction: transaction.transpose()?.map(crate::base::TransactionId::from_bytes),
+            context,
+            partitions: partitions_of(routes, &self.env.partition_locks),
+            seed: self.env.random.next_u64(),
             allowed: user.and_then(|user| FoundKeys::of(&user, call.meta.db, command, call.args)),
             touch: call.meta.touch,
             awaited: Vec::new(),

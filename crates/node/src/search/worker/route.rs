@@ -1,27 +1,39 @@
 //! The `FT.*` commands at the client's node: it asks every primary for its share, and merges the answers.
 
+mod cursors;
+mod definitions;
+
+pub(crate) use self::cursors::{for_own_cursor, reply_of_holder};
+use super::MergeJob;
+use super::execute::DROPPED;
+use crate::base::TransactionId;
 use crate::base::argv::Argv;
-use crate::search::execute::result_bytes_max;
+use crate::search::cursors::OpenCursor;
+use crate::search::execute::{BEING_BUILT, result_bytes_max};
 use crate::search::wire::{Phase, SearchShare};
 use crate::wire::{Request, Scope};
 use crate::worker::env::Env;
+use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::Searching;
-use crate::worker::request::{Invocation, Meta};
+use crate::worker::request::Invocation;
 use crate::worker::route::scatter::shares_of;
 use crate::worker::scripts::ScriptRuns;
 use commands::acl::FoundKeys;
-use commands::search::{definition, request_of};
+use commands::search::{request_of, unknown_index};
 use commands::table::SearchOp;
 use protocol::{Reply, Value};
-use search::{Partial, Schema};
+use search::{Context, Merge, Pace, Partial, Schema};
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::stores::StoreRequest;
 
 /// How many keys of each primary `FT.DROPINDEX ... DD` deletes at a time.
 const DELETED_KEYS: &[u8] = b"4096";
-const NEEDS_WRITE_ACCESS: &str =
-    "NOPERM creating or dropping an index needs write access to all keys with its prefixes";
-const NEEDS_READ_ACCESS: &str = "NOPERM FT.INFO needs read access to all keys with the prefixes of the index";
+/// How long a search without a `TIMEOUT` waits for an index that is being built.
+const BUILDING_WAIT_MAX: Duration = Duration::from_secs(60);
+/// JavaScript holds no larger integer exactly.
+const CURSOR_ID_MAX: u64 = (1 << 53) - 1;
+const MALFORMED: &str = "a node has answered a search with something else";
 
 /// How a command begins.
 pub(crate) enum Begun {
@@ -29,127 +41,129 @@ pub(crate) enum Begun {
     Replied,
     Change(StoreRequest),
     Ask(Box<Searching>, Vec<Request>),
+    /// Its cursor has the rows.
+    Merge(MergeJob),
+    /// Another node may have its cursor.
+    AskHolder(Box<FanOut>),
 }
 
 /// How it goes on once the primaries have answered.
 pub(crate) enum Next {
     Reply(Vec<u8>),
+    Merge(MergeJob),
     Change(StoreRequest),
     Ask(Vec<Request>),
 }
 
-fn refuse(error: &str, meta: &Meta<'_>, out: &mut Vec<u8>) -> Begun {
-    Reply::new(out, meta.version).error(error);
-    Begun::Replied
-}
+/// `None` if it has to wait. The error is the whole text of the reply.
+type Beginning = Result<Option<Begun>, String>;
 
-/// Checks a command; `None` if it has to wait for a map or a lease.
+/// Checks a command, which the `transaction` of its MULTI may pause for. `None` if it has to wait for a map or a lease.
 pub(crate) fn begin(
-    env: &Env,
+    env: &mut Env,
     scripts: &mut ScriptRuns,
     call: &Invocation<'_>,
     op: SearchOp,
+    transaction: Option<TransactionId>,
     out: &mut Vec<u8>,
 ) -> Option<Begun> {
     let Invocation { command, args, meta, .. } = *call;
-    let allowed = meta
-        .caller
-        .and_then(|caller| FoundKeys::of(&scripts.read_caller(env, caller).user, meta.db, command, args));
-    // An index tells about all keys with its prefixes. Only a search can leave out those of other users.
-    let is_foreign = |schema: &Schema| {
-        allowed
-            .as_ref()
-            .is_some_and(|it| !schema.prefixes.iter().all(|prefix| it.allows_prefix(prefix.as_bytes())))
-    };
-    if op == SearchOp::Create
-        && allowed.is_some()
-        && Schema::parse(args.tail(2)).is_ok_and(|it| is_foreign(&it))
-    {
-        return Some(refuse(NEEDS_WRITE_ACCESS, meta, out));
-    }
-    let stores = env.routing.map.stores();
-    // Without a lease this node may lack the newest definitions.
-    if env.routing.partitions() == 0 || !env.node.may_serve(env.now) {
-        return None;
-    } else if op == SearchOp::List {
-        let is_hidden =
-            |id| allowed.is_some() && env.shared.indexes.get(id).is_none_or(|it| is_foreign(&it.schema));
-        let shown = stores.indexes().iter().filter(|(id, it)| it.db == meta.db && !is_hidden(**id));
-        let names = shown.map(|(_, it)| Value::bulk(it.name.as_bytes()));
-        Value::Set(names.collect()).encode(&mut Reply::new(out, meta.version));
-        return Some(Begun::Replied);
-    } else if op == SearchOp::Create {
-        return match definition(meta.db, args.tail(1)) {
-            Ok(index) => Some(Begun::Change(StoreRequest::CreateIndex(index))),
-            Err(why) => Some(refuse(&format!("ERR {why}"), meta, out)),
-        };
-    }
-
-    let Some((id, index)) =
-        stores.index_named(meta.db, args.at(1)).and_then(|id| Some((id, env.shared.indexes.get(id)?)))
-    else {
-        return Some(refuse(&commands::search::unknown_index(op, args.at(1)), meta, out));
-    };
-    if matches!(op, SearchOp::Drop | SearchOp::Info) && is_foreign(&index.schema) {
-        return Some(refuse(
-            if op == SearchOp::Drop { NEEDS_WRITE_ACCESS } else { NEEDS_READ_ACCESS },
-            meta,
-            out,
-        ));
-    }
-    begin_search(env, call, op, id, Arc::clone(&index.schema), out)
+    let user = meta.caller.map(|caller| scripts.read_caller(env, caller).user);
+    let allowed = user.and_then(|user| FoundKeys::of(&user, meta.db, command, args));
+    let reply = &mut Reply::new(out, meta.version);
+    let beginning = definitions::check_access(env, call, op, allowed.as_ref()).and_then(|()| match op {
+        // Without a lease this node may lack the newest definitions.
+        _ if env.routing.partitions() == 0 || !env.node.may_serve(env.now) => Ok(None),
+        SearchOp::CursorRead | SearchOp::CursorDelete => cursors::begin(env, call, op, reply),
+        _ => match definitions::begin(env, call, op, allowed.as_ref(), reply)? {
+            None => begin_search(env, call, op, transaction, reply),
+            begun => Ok(begun),
+        },
+    });
+    beginning.unwrap_or_else(|error| {
+        reply.error(&error);
+        Some(Begun::Replied)
+    })
 }
 
-/// Runs a command on the index `id`, which the user may do.
+fn with_code(why: String) -> String {
+    format!("ERR {why}")
+}
+
+/// The id and the schema of an index.
+fn index_named(env: &Env, db: u8, name: &[u8]) -> Option<(u64, Arc<Schema>)> {
+    let id = env.routing.map.stores().index_named(db, name)?;
+    Some((id, Arc::clone(&env.shared.indexes.get(id)?.schema)))
+}
+
 fn begin_search(
-    env: &Env,
+    env: &mut Env,
     call: &Invocation<'_>,
     op: SearchOp,
-    id: u64,
-    schema: Arc<Schema>,
-    out: &mut Vec<u8>,
-) -> Option<Begun> {
+    transaction: Option<TransactionId>,
+    reply: &mut Reply<'_>,
+) -> Beginning {
     let Invocation { args, meta, .. } = *call;
-    let parsed = match request_of(op, args.as_slice(), &schema) {
-        Ok(parsed) => parsed,
-        Err(why) => return Some(refuse(&format!("ERR {why}"), meta, out)),
-    };
-    let phase = match &parsed {
-        None if op == SearchOp::Drop && args.is(2, "dd") => Phase::KeysToDelete,
-        None if op == SearchOp::Drop => {
-            return Some(Begun::Change(StoreRequest::DropIndexes(vec![id])));
-        }
-        Some(parsed)
-            if parsed.needs_statistics()
-                && env.routing.has_partners()
-                && env.routing.layout().home(meta.db).is_none() =>
-        {
-            Phase::Statistics
-        }
-        _ => Phase::Results,
-    };
-    let state = Searching {
-        request: meta.request(args),
-        deadline: meta.deadline,
-        index: id,
+    let (index, schema) =
+        index_named(env, meta.db, args.at(1)).ok_or_else(|| unknown_index(op, args.at(1)))?;
+    let mut parsed = request_of(op, args.as_slice(), &schema).map_err(with_code)?;
+    if let (SearchOp::Explain | SearchOp::ExplainLines, Some(parsed)) = (op, &parsed) {
+        search::reply_explained(parsed, &schema, op == SearchOp::ExplainLines, reply);
+        return Ok(Some(Begun::Replied));
+    } else if op == SearchOp::Drop && !args.is(2, "dd") {
+        return Ok(Some(Begun::Change(StoreRequest::DropIndexes(vec![index]))));
+    }
+    let cursor = parsed.as_mut().and_then(|it| it.cursor.take()).map(|cursor| {
+        let (id, request) = (1 + env.random.below(CURSOR_ID_MAX), Arc::new(meta.request(args)));
+        OpenCursor { id, cursor, request, index, last_read: 0 }
+    });
+    let mut state = Searching { transaction, cursor, ..searching(env, call, index, schema, parsed) };
+    if op == SearchOp::Drop {
+        state.phase = Phase::KeysToDelete;
+    }
+    Ok(shares(env, &state).map(|requests| Begun::Ask(Box::new(state), requests)))
+}
+
+/// Before its first phase.
+fn searching(
+    env: &Env,
+    call: &Invocation<'_>,
+    index: u64,
+    schema: Arc<Schema>,
+    parsed: Option<search::Request>,
+) -> Searching {
+    let is_spread = env.routing.has_partners() && env.routing.layout().home(call.meta.db).is_none();
+    let needs_statistics = is_spread && parsed.as_ref().is_some_and(search::Request::needs_statistics);
+    Searching {
+        request: call.meta.request(call.args),
+        began: env.node.clock.mono(),
+        deadline: call.meta.deadline,
+        index,
         schema,
         parsed,
-        phase,
+        cursor: None,
+        transaction: None,
+        statistics: Partial::default(),
+        phase: if needs_statistics { Phase::Statistics } else { Phase::Results },
         has_more_keys: None,
-    };
-    let requests = shares(env, &state, &[])?;
-    Some(Begun::Ask(Box::new(state), requests))
+    }
 }
 
 /// The request for each primary in the present phase; `None` if a partition has none.
-fn shares(env: &Env, state: &Searching, statistics: &[u8]) -> Option<Vec<Request>> {
+fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let Searching { ref request, index, phase, .. } = *state;
-    let partitions =
-        env.routing.layout().home(request.db).map_or_else(|| env.routing.all(), |home| vec![home]);
-    let mut arguments: Vec<&[u8]> = request.argv.iter().collect();
+    let asked = state.cursor.as_ref().map_or(request, |it| &it.request);
+    let partitions = env.routing.layout().home(asked.db).map_or_else(|| env.routing.all(), |home| vec![home]);
+    let mut arguments: Vec<&[u8]> = asked.argv.iter().collect();
     if phase == Phase::KeysToDelete {
         arguments = vec![b"FT.SEARCH", arguments[1], b"*", b"NOCONTENT", b"LIMIT", b"0", DELETED_KEYS];
     }
+    let mut context: Context = state.cursor.as_ref().and_then(|it| it.cursor.context()).unwrap_or_default();
+    // A node of release 0.2.0 would take these rows for statistics.
+    context.transaction =
+        state.transaction.filter(|_| definitions::is_upgraded(env)).map(|id| id.to_bytes().into());
+    let told = Some(context.appended_to(state.statistics.clone())).filter(|it| *it != Partial::default());
+    let statistics = &told.map_or_else(Vec::new, |it| search::finish(it.encode(&mut Pace::default())).0);
     let argv =
         SearchShare { arguments: &arguments, phase, index, statistics, caller: request.caller.clone() }
             .encode();
@@ -159,54 +173,96 @@ fn shares(env: &Env, state: &Searching, statistics: &[u8]) -> Option<Vec<Request
         argv: argv.clone(),
         caller: None,
         scripts: Box::default(),
-        ..*request
+        ..*asked
     };
     Some(shares_of(env, &partitions)?.into_iter().map(share).collect())
 }
 
 /// Takes the answers of a phase, for a client with this library. `None` if the command has to begin again.
 pub(crate) fn answered(
-    env: &Env,
+    env: &mut Env,
     state: &mut Searching,
     parts: Vec<Vec<u8>>,
     library: &[u8],
 ) -> Option<Next> {
-    let mut bytes = Vec::new();
-    let mut reply = Reply::new(&mut bytes, state.request.version);
+    let says = |error: &[u8], words: &str| String::from_utf8_lossy(error).contains(words);
     match parts.iter().find(|part| part.starts_with(b"-")) {
         Some(error) if error.starts_with(b"-TRYAGAIN") || error.starts_with(b"-INDOUBT") => return None,
-        Some(error) => reply.raw(error),
+        // It may only have been altered.
+        Some(error) if says(error, DROPPED) && env.now < state.deadline => return None,
+        Some(error) if says(error, BEING_BUILT) && may_wait(env, state) => {
+            state.deadline = env.deadline();
+            return shares(env, state).map(Next::Ask);
+        }
+        Some(error) => return Some(Next::Reply(error.clone())),
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
-        None => match (sum_of(parts), state.phase, &state.parsed) {
-            (None, ..) => reply.error("ERR a node has answered a search with something else"),
-            (Some(sum), Phase::Statistics, _) => {
-                state.phase = Phase::Results;
-                return shares(env, state, &sum.encode()).map(Next::Ask);
-            }
-            (Some(sum), Phase::KeysToDelete, _) => return delete_keys(env, state, &sum),
-            (Some(sum), Phase::Results, Some(parsed)) => {
-                if let Err(why) =
-                    search::reply_found(parsed, sum, result_bytes_max(&env.memory.usage), &mut reply)
-                {
-                    reply.error(&format!("ERR {why}"));
-                }
-            }
-            (Some(sum), Phase::Results, None) => {
-                let name = state.request.argv.iter().nth(1).unwrap_or_default();
-                search::reply_info(name, &state.schema, &sum, library, &mut reply);
-            }
-        },
+        None if state.phase == Phase::Results && state.parsed.is_some() => {
+            return merge(env, state, parts).map(Next::Merge);
+        }
+        None => {}
+    }
+    let mut bytes = Vec::new();
+    let mut reply = Reply::new(&mut bytes, state.request.version);
+    match (search::finish(sum_of(parts, &mut Pace::default())).0, state.phase) {
+        (None, _) => reply.error(&with_code(MALFORMED.to_owned())),
+        (Some(sum), Phase::Statistics) => {
+            (state.phase, state.statistics) = (Phase::Results, sum);
+            return shares(env, state).map(Next::Ask);
+        }
+        (Some(sum), Phase::KeysToDelete) => return delete_keys(env, state, &sum),
+        (Some(sum), Phase::Results) => {
+            // It may have been asked for by an alias.
+            let name = env.routing.map.stores().indexes().get(&state.index)?.name.as_bytes();
+            search::reply_info(name, &state.schema, &sum, library, &mut reply);
+        }
     }
     Some(Next::Reply(bytes))
 }
 
+/// Not while its transaction holds locks.
+fn may_wait(env: &Env, state: &Searching) -> bool {
+    let time_max = state.parsed.as_ref().and_then(|it| it.timeout).unwrap_or(BUILDING_WAIT_MAX);
+    state.transaction.is_none() && env.now.since(state.began) < time_max
+}
+
+/// The job that makes the reply of the primaries' results; `None` without a query.
+fn merge(env: &mut Env, state: &mut Searching, parts: Vec<Vec<u8>>) -> Option<MergeJob> {
+    let (request, schema, mut open) = (state.parsed.take()?, Arc::clone(&state.schema), state.cursor.take());
+    let (version, began, clock) = (state.request.version, state.began, env.node.clock.clone());
+    let (bytes_max, seed) = (result_bytes_max(&env.memory.usage), env.random.next_u64());
+    let cursors = Arc::clone(&env.shared.indexes.cursors);
+    Some(Box::pin(async move {
+        let (mut bytes, pace) = (Vec::new(), &mut Pace::default());
+        let reply = &mut Reply::new(&mut bytes, version);
+        let outcome = async {
+            let found = sum_of(parts, pace).await.ok_or(MALFORMED)?;
+            let merge = Merge {
+                request: &request,
+                schema: &schema,
+                bytes_max,
+                seed,
+                elapsed: clock.mono().since(began),
+            };
+            merge.reply(found, open.as_mut().map(|it| (&mut it.cursor, it.id)), reply, pace).await?;
+            open.map_or(Ok(()), |open| cursors.keep(open, bytes_max, clock.mono()))
+        };
+        if let Err(why) = outcome.await {
+            reply.truncate(0);
+            reply.error(&with_code(why));
+        }
+        bytes
+    }))
+}
+
 /// A share that was split on its way has several results.
-fn sum_of(parts: Vec<Vec<u8>>) -> Option<Partial> {
+async fn sum_of(parts: Vec<Vec<u8>>, pace: &mut Pace) -> Option<Partial> {
     let mut sum = Partial::default();
     for part in parts {
         let (Value::Array(results), _) = protocol::decode(&part).ok()?? else { return None };
         drop(part);
-        results.iter().try_for_each(|result| sum.add(result.as_bytes()?))?;
+        for result in results {
+            sum.add(result.as_bytes()?, pace).await?;
+        }
     }
     Some(sum)
 }

@@ -139,7 +139,11 @@ impl Branch {
 
     /// Whether one of its effects is like this.
     pub(crate) fn has_effect(&self, is_it: impl Fn(&Effect<'_>) -> bool) -> bool {
-        effect::decode(&self.effects).flatten().any(|effect| is_it(&effect))
+        self.effects().any(|effect| is_it(&effect))
+    }
+
+    pub(crate) fn effects(&self) -> impl Iterator<Item = Effect<'_>> {
+        effect::decode(&self.effects).flatten()
     }
 
     /// The keys that it has changed.

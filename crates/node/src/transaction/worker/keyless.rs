@@ -27,6 +27,11 @@ impl Transactions {
     pub(crate) fn take_paused(&mut self, exec: ReplyTo) -> Option<SlabId> {
         self.paused.remove(&exec)
     }
+
+    /// The id of the present attempt of such a transaction.
+    pub(crate) fn id_of_paused(&mut self, key: SlabId) -> Option<crate::base::TransactionId> {
+        Some(self.groups.get_mut(key)?.as_ref()?.attempt.id)
+    }
 }
 
 impl TransactionRunner<'_> {

@@ -187,6 +187,10 @@ fn queries_keep_their_bytes() {
     check(Query::StoreFigures { db: 4 }, &[&[10], &[4]]);
     check(Query::Confirmed, &[&[11]]);
     check(Query::Pause, &[&[12]]);
+    check(Query::Indexed, &[&[19]]);
+    let request =
+        Box::new(Request { db: 3, ..Request::internal(Scope::Keys, Argv::copy_of(&[b"FT.CURSOR"])) });
+    check(Query::Cursor { read: 7, request }, &[&[20], &[7, 0, 0, 0, 0, 0, 0, 0], &[3, 2, 0], b"FT.CURSOR"]);
     let mut channels = AtRisk::default();
     channels.add(None, Some(b""));
     channels.add(None, Some(b"news"));

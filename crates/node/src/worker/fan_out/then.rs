@@ -74,6 +74,8 @@ pub(crate) enum AfterQuery {
     Publish { reply_to: ReplyTo, reply: Vec<u8> },
     /// A tracking client learns if an invalidation has not reached the connection that it redirects to.
     Invalidated { client: SlabId, target: u64 },
+    /// An `FT.CURSOR` gets the reply of the node that has the cursor.
+    Cursor(ReplyTo),
     /// A WAIT or WAITAOF goes on.
     Wait(ReplyTo),
     /// A round of [`crate::memory::store_limits`] ends.
@@ -94,10 +96,17 @@ pub(crate) struct Recovery {
 /// A search whose parts are in flight.
 pub(crate) struct Searching {
     pub(crate) request: Request,
+    pub(crate) began: Mono,
     pub(crate) deadline: Mono,
     pub(crate) index: u64,
     pub(crate) schema: std::sync::Arc<search::Schema>,
     pub(crate) parsed: Option<search::Request>,
+    /// The cursor that it reads, whose request the primaries get.
+    pub(crate) cursor: Option<crate::search::cursors::OpenCursor>,
+    /// That of its MULTI, which pauses for it.
+    pub(crate) transaction: Option<TransactionId>,
+    /// The sum of those of the primaries.
+    pub(crate) statistics: search::Partial,
     pub(crate) phase: crate::search::wire::Phase,
     /// `Some` while the part is the deletion of the keys that were found.
     pub(crate) has_more_keys: Option<bool>,

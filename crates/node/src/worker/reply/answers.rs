@@ -28,15 +28,12 @@ pub(super) fn take_answers(
 ) {
     let asked = targets.len() as i64;
     let answers = answers_of(&worker.env, targets, replies);
-    let values = answers.replies.iter().map(|(_, value)| value);
-    // What runs next reads these from the node, not from the answers.
-    match query {
-        Query::KeyCounts => worker.env.shared.telemetry.take_key_counts(values),
-        Query::StoreFigures { db } => worker.env.shared.telemetry.take_store_figures(*db, &answers.replies),
-        Query::Scripts { .. } => values.for_each(|value| cache_scripts(&worker.env, value)),
-        _ => {}
-    }
+    keep_answers(&worker.env, query, &answers);
     match after {
+        AfterQuery::Cursor(reply_to) => {
+            let reply = crate::search::worker::route::reply_of_holder(replies);
+            worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+        }
         AfterQuery::Rerun { conn_id, command, argv, reply_to } => {
             let (reply, _) = run_late(worker, conn_id, command, &argv, Some(answers));
             reply_after_query(worker, reply_to, reply);
@@ -117,6 +114,21 @@ fn answers_of(env: &Env, targets: &[Target], replies: &[Vec<u8>]) -> Answers {
         }
     }
     answers
+}
+
+/// What runs next reads these from the node, not from the answers.
+fn keep_answers(env: &Env, query: &Query, answers: &Answers) {
+    let values = answers.replies.iter().map(|(_, value)| value);
+    match query {
+        Query::KeyCounts => env.shared.telemetry.take_key_counts(values),
+        Query::StoreFigures { db } => env.shared.telemetry.take_store_figures(*db, &answers.replies),
+        Query::Scripts { .. } => values.for_each(|value| cache_scripts(env, value)),
+        Query::Indexed => {
+            let all = answers.replies.iter().filter_map(|(node, value)| Some((*node, value.as_bytes()?)));
+            all.for_each(|(node, indexed)| env.shared.indexes.handovers.note(node, indexed, env.now));
+        }
+        _ => {}
+    }
 }
 
 fn cache_scripts(env: &Env, answer: &Value) {

@@ -1,6 +1,7 @@
 //! Answers queries ([`crate::wire::query`]).
 
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo};
+use crate::search::worker::route::for_own_cursor;
 use crate::shared::Mail;
 use crate::shared::notifications::follow_subscribers;
 use crate::transaction::worker::publishing::show_publications;
@@ -41,6 +42,14 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
                 reply.ok();
             }
         }
+        Query::Cursor { read, request } => match for_own_cursor(&worker.env, *read, request, reply_to) {
+            Some(fan_out) => {
+                super::fan_out::start_fan_out(worker, fan_out);
+                return;
+            }
+            None => reply.null(),
+        },
+        Query::Indexed => reply.bulk(&shared.indexes.indexed_partitions()),
         Query::KeyCounts => shared.telemetry.count_keys().encode(&mut reply),
         Query::Confirmed => shared.durability.confirmed_so_far(&shared.node).encode(&mut reply),
         Query::Pause => shared.clients.pauses.lock().report(worker.env.now).encode(&mut reply),

@@ -4,6 +4,7 @@ use super::fan_out::{send_to_node, start_fan_out};
 use super::stores::change_stores;
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::followers::worker::{Feeder, FeederRequest};
+use crate::search::worker::MergeJob;
 use crate::search::worker::route::{self as search, Begun, Next};
 use crate::transaction::worker::scheduling::Hints;
 use crate::wire::Request;
@@ -49,7 +50,19 @@ pub(super) fn attempt_search(
     op: SearchOp,
     out: &mut Vec<u8>,
 ) -> Option<Outcome> {
-    match search::begin(&worker.env, &mut worker.scripts, call, op, out)? {
+    let operation =
+        if let Owner::FanOut(key) = call.reply_to.owner { worker.fan_outs.get_mut(key) } else { None };
+    let paused = operation.and_then(|it| if let Then::Exec(plan) = &it.then { plan.paused } else { None });
+    let transaction = paused.and_then(|key| worker.transactions.id_of_paused(key));
+    match search::begin(&mut worker.env, &mut worker.scripts, call, op, transaction, out)? {
+        Begun::Merge(job) => {
+            merge(worker, job, call.reply_to);
+            Some(Outcome::Deferred)
+        }
+        Begun::AskHolder(fan_out) => {
+            start_fan_out(worker, *fan_out);
+            Some(Outcome::Deferred)
+        }
         Begun::Replied => Some(Outcome::Ready),
         Begun::Change(request) => change_stores(worker, call.reply_to, request),
         Begun::Ask(state, requests) => {
@@ -68,19 +81,28 @@ pub(crate) fn search_answered(
     parts: Vec<Vec<u8>>,
 ) {
     let client = if let Owner::Connection(id) = reply_to.owner { worker.clients.get(id) } else { None };
-    let is_routed =
-        match search::answered(&worker.env, &mut state, parts, client.map_or(&[], |it| &it.session.lib_name))
-        {
-            Some(Next::Reply(bytes)) => {
-                return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
-            }
-            Some(Next::Ask(requests)) => return ask(worker, state, requests, reply_to),
-            Some(Next::Change(request)) => change_stores(worker, reply_to, request).is_some(),
-            None => false,
-        };
+    let is_routed = match search::answered(
+        &mut worker.env,
+        &mut state,
+        parts,
+        client.map_or(&[], |it| &it.session.lib_name),
+    ) {
+        Some(Next::Reply(bytes)) => {
+            return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+        }
+        Some(Next::Merge(job)) => return merge(worker, job, reply_to),
+        Some(Next::Ask(requests)) => return ask(worker, state, requests, reply_to),
+        Some(Next::Change(request)) => change_stores(worker, reply_to, request).is_some(),
+        None => false,
+    };
     if !is_routed {
         worker.deferred.defer(&worker.env, &mut worker.queues, state.request, reply_to, state.deadline);
     }
+}
+
+fn merge(worker: &mut Worker, job: MergeJob, reply_to: ReplyTo) {
+    let reply = worker.queues.searches.begin_merge(job, reply_to, worker.env.now);
+    worker.queues.deliveries.extend(reply.map(|bytes| (reply_to, Delivery::Bytes(bytes))));
 }
 
 fn ask(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply_to: ReplyTo) {

@@ -4,23 +4,26 @@ use super::*;
 use crate::arguments::Arguments;
 use stdx::Random;
 
-fn recall(vectors: &mut Vectors, mut draw: impl FnMut() -> Vec<f32>) -> usize {
-    while vectors.has_unlinked() {
-        vectors.link_one();
+fn link_one(graph: &mut Graph) {
+    graph.next_links().into_iter().for_each(|links| graph.link(links));
+}
+
+/// Of 1,000 neighbours, how many a search for the ten nearest finds, and how many one for their range.
+fn recall(graph: &mut Graph, mut draw: impl FnMut() -> Point) -> [usize; 2] {
+    while !graph.unlinked.is_empty() {
+        link_one(graph);
     }
-    let right = (0..100).map(|_| {
-        let point = Point::new(draw(), &vectors.field);
-        let distance = |id| Some(Near::new(vectors.point(id)?.distance(&point), 0));
-        let mut all: Vec<Near> = (0..vectors.nodes.len() as u32).filter_map(distance).collect();
-        all.sort_unstable();
-        vectors
-            .candidates(&point, 10, None, &|_| true)
-            .unwrap()
-            .filter(|id| distance(*id).unwrap() <= all[9])
-            .take(10)
-            .count()
-    });
-    right.sum()
+    (0..100).fold([0; 2], |right, _| {
+        let point = draw();
+        let mut all: Vec<f32> =
+            graph.nodes.iter().flatten().map(|it| it.point.rough_distance(&point)).collect();
+        all.sort_unstable_by(f32::total_cmp);
+        let found = |ef, radius| {
+            let ids = graph.search(&point, ef, radius, &|_| true).unwrap();
+            ids.iter().filter(|id| graph.point(**id).rough_distance(&point) <= all[9]).take(10).count()
+        };
+        [right[0] + found(64, f32::MIN), right[1] + found(40, all[9])]
+    })
 }
 
 #[test]
@@ -30,17 +33,22 @@ fn neighbours_are_found_after_replacements_removals_and_many_copies() {
             ["HNSW", "8", "TYPE", "FLOAT32", "DIM", "8", "EF_CONSTRUCTION", "64", "DISTANCE_METRIC", metric]
                 .map(str::as_bytes);
         let field = VectorField::parse(&mut Arguments(&words)).unwrap();
-        let (mut vectors, mut random) = (Vectors::new(field), Random::seeded(1));
-        let mut draw =
-            || field.prepared((0..8).map(|_| random.below(2_000) as f32 / 1e3 - 1.0).collect()).unwrap();
+        let (mut graph, mut random) = (Graph::new(field), Random::seeded(1));
+        let mut draw = || {
+            let numbers = (0..8).map(|_| random.below(2_000) as f64 / 1e3 - 1.0);
+            Point::new(&field.prepared(numbers.collect()).unwrap(), &field)
+        };
         let copied = draw();
         for nth in 0..4_500 {
-            vectors.set(nth % 1_500, if nth % 30 == 0 { copied.clone() } else { draw() });
-            vectors.link_one();
+            graph.set(nth % 1_500, if nth % 30 == 0 { copied.clone() } else { draw() });
+            link_one(&mut graph);
         }
-        let replaced = recall(&mut vectors, &mut draw);
-        (0..1_200).for_each(|id| vectors.remove(id));
-        let thinned = recall(&mut vectors, &mut draw);
-        assert!(replaced >= 990 && thinned >= 990, "{metric}: {replaced} and {thinned} of 1,000");
+        let replaced = recall(&mut graph, &mut draw);
+        (0..1_200).for_each(|id| _ = graph.remove(id));
+        let thinned = recall(&mut graph, &mut draw);
+        assert!(
+            replaced.iter().chain(&thinned).all(|it| *it >= 990),
+            "{metric}: {replaced:?} and {thinned:?}"
+        );
     }
 }
