@@ -69,7 +69,19 @@ enum Step {
     Expire(usize),
     Read(usize),
     Delete(usize),
-    Search { shelf: usize, kind: Kind },
+    Search { shelf: usize, kind: Kind, form: Form },
+}
+
+/// How a search asks for the documents of a shelf.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    ByTag,
+    /// Only those with this word in their titles, by their scores.
+    ByWord(&'static str),
+    /// By the range of their numbers, the greatest first.
+    ByNumber,
+    /// As one group with a list of their numbers, for which no key is read.
+    Grouped,
 }
 
 /// Counts of answered commands.
@@ -114,8 +126,8 @@ impl Documents {
         {
             lines.extend([
                 format!("SELECT {db}"),
-                format!("FT.CREATE Hash{db} ON HASH PREFIX 1 doc: SCHEMA shelf TAG"),
-                format!("FT.CREATE Json{db} ON JSON PREFIX 1 doc: SCHEMA $.shelf AS shelf TAG"),
+                format!("FT.CREATE Hash{db} ON HASH PREFIX 1 doc: SCHEMA shelf TAG title TEXT n NUMERIC"),
+                format!("FT.CREATE Json{db} ON JSON PREFIX 1 doc: SCHEMA $.shelf AS shelf TAG $.title AS title TEXT $.n AS n NUMERIC"),
             ]);
         }
         lines.iter().map(|text| line(text)).collect()
@@ -138,7 +150,7 @@ impl Documents {
                 some.iter().for_each(|number| self.documents[*number].may_be_gone = true);
                 some.map(Step::Delete).to_vec()
             }
-            1 | 2 if self.options.are_indexed => self.searches(shelf).collect(),
+            1 | 2 if self.options.are_indexed => self.searches(shelf),
             1..5 => some.map(Step::Read).to_vec(),
             _ => return self.begin_writes(client, now),
         };
@@ -225,8 +237,17 @@ impl Documents {
         shelf * SHELF_DOCUMENTS..self.documents.len().min((shelf + 1) * SHELF_DOCUMENTS)
     }
 
-    fn searches(&self, shelf: usize) -> impl Iterator<Item = Step> {
-        INDEXED.into_iter().filter(|_| self.options.are_indexed).map(move |kind| Step::Search { shelf, kind })
+    fn searches(&mut self, shelf: usize) -> Vec<Step> {
+        let search = |kind| {
+            let forms = [
+                Form::ByTag,
+                Form::ByWord(pick::<&str>(&mut self.random, &WORDS)),
+                Form::ByNumber,
+                Form::Grouped,
+            ];
+            Step::Search { shelf, kind, form: *pick(&mut self.random, &forms) }
+        };
+        INDEXED.into_iter().filter(|_| self.options.are_indexed).map(search).collect()
     }
 
     /// Words between random numbers, which compress to about a half.
@@ -251,10 +272,15 @@ impl Documents {
             Step::Select(db) => format!("SELECT {db}"),
             Step::Write(number) => {
                 let (shelf, text) = (number / SHELF_DOCUMENTS, self.content(number));
+                let title = title(number).join(",");
                 match Kind::of(number) {
-                    Kind::Hash => format!("HSET doc:{number} shelf s{shelf} text {text}"),
+                    Kind::Hash => {
+                        format!("HSET doc:{number} shelf s{shelf} title {title} n {number} text {text}")
+                    }
                     Kind::Json => {
-                        format!(r#"JSON.SET doc:{number} $ {{"shelf":"s{shelf}","text":"{text}"}}"#)
+                        format!(
+                            r#"JSON.SET doc:{number} $ {{"shelf":"s{shelf}","title":"{title}","n":{number},"text":"{text}"}}"#
+                        )
                     }
                     Kind::String => format!("SET doc:{number} {text}"),
                 }
@@ -266,9 +292,19 @@ impl Documents {
                 Kind::String => format!("GET doc:{number}"),
             },
             Step::Delete(number) => format!("DEL doc:{number}"),
-            Step::Search { shelf, kind } => {
-                let db = self.database(shelf);
-                format!("FT.SEARCH {kind:?}{db} @shelf:{{s{shelf}}} NOCONTENT LIMIT 0 {SHELF_DOCUMENTS}")
+            Step::Search { shelf, kind, form } => {
+                let (index, tag) =
+                    (format!("{kind:?}{}", self.database(shelf)), format!("@shelf:{{s{shelf}}}"));
+                let (first, end) = (shelf * SHELF_DOCUMENTS, (shelf + 1) * SHELF_DOCUMENTS);
+                let query = match form {
+                    Form::ByTag => tag,
+                    Form::ByWord(word) => tag + word,
+                    Form::ByNumber => format!("@n:[{first},({end}] SORTBY n DESC"),
+                    Form::Grouped => {
+                        return format!("FT.AGGREGATE {index} {tag} GROUPBY 0 REDUCE TOLIST 1 @n");
+                    }
+                };
+                format!("FT.SEARCH {index} {query} NOCONTENT LIMIT 0 {SHELF_DOCUMENTS}")
             }
         }
     }
@@ -283,7 +319,7 @@ impl Documents {
                 self.documents[number].gone_at = Some(begun);
             }
             (_, _, Some(_)) | (Step::Select(_), Value::Simple(_), _) => {}
-            (Step::Write(number), Value::Simple(_) | Value::Integer(2), _) => {
+            (Step::Write(number), Value::Simple(_) | Value::Integer(4), _) => {
                 self.figures.written += 1;
                 self.documents[number].seen_at.get_or_insert(now);
             }
@@ -304,15 +340,22 @@ impl Documents {
                 }
             }
             (Step::Search { .. }, Value::Error(text), _) if text.starts_with(b"ERR Timeout") => {}
-            (Step::Search { shelf, kind }, Value::Array(rows), _) => {
-                let mut matches = 0;
-                for number in self.numbers_on(shelf).filter(|number| Kind::of(*number) == kind) {
-                    let is_found = rows.contains(&Value::bulk(format!("doc:{number}")));
+            (Step::Search { shelf, kind, form }, Value::Array(rows), _) => {
+                let (found, mut matches) =
+                    (numbers_in(form, rows).ok_or_else(|| unexpected("no rows of that search"))?, 0);
+                let has_word = |number| !matches!(form, Form::ByWord(word) if !title(number).contains(&word));
+                for number in
+                    self.numbers_on(shelf).filter(|number| Kind::of(*number) == kind && has_word(*number))
+                {
+                    let is_found = found.contains(&number);
                     self.check(number, is_found, begun)?;
                     matches += usize::from(is_found);
                 }
-                if rows.len() != 1 + matches {
+                if found.len() != matches {
                     return Err(unexpected("a row is repeated, or does not match"));
+                }
+                if matches!(form, Form::ByNumber) && !found.is_sorted_by(|a, b| a > b) {
+                    return Err(unexpected("the rows are out of order"));
                 }
                 self.figures.found += matches as u64;
             }
@@ -335,6 +378,21 @@ impl Documents {
                 &[],
             ))
         })
+    }
+}
+
+fn title(number: usize) -> [&'static str; 3] {
+    [1, 3, 7].map(|step| WORDS[number / step % WORDS.len()])
+}
+
+/// Those of the documents in the reply to a search.
+fn numbers_in(form: Form, reply: &[Value]) -> Option<Vec<usize>> {
+    match (form, reply.get(1..)?) {
+        (Form::Grouped, [Value::Array(group)]) => {
+            let [_, Value::Array(numbers)] = &group[..] else { return None };
+            numbers.iter().map(|it| str::from_utf8(it.as_bytes()?).ok()?.parse().ok()).collect()
+        }
+        (_, keys) => keys.iter().map(|key| number_of(key.as_bytes()?)).collect(),
     }
 }
 

@@ -3,8 +3,8 @@
 use super::*;
 use crate::operation::handmade::reply;
 
-const WRITTEN: (Step, &str) = (Step::Write(0), ":2");
-const SEARCH: Step = Step::Search { shelf: 0, kind: Kind::Hash };
+const WRITTEN: (Step, &str) = (Step::Write(0), ":4");
+const SEARCH: Step = Step::Search { shelf: 0, kind: Kind::Hash, form: Form::ByTag };
 
 fn anomaly(is_evicted: bool, steps: &[(Step, &str)]) -> Option<Anomaly> {
     let mut documents = Documents::new(0, DocumentOptions { bytes_max: 10, ..DocumentOptions::default() });
@@ -34,7 +34,14 @@ fn what_was_refused_or_seen_gone_is_not_found() {
 
 #[test]
 fn wrong_content_and_wrong_rows_are_reported() {
-    for wrong in [(Step::Read(0), "other"), (SEARCH, "[:2 doc:0 doc:0]"), (SEARCH, "[:2 doc:0 doc:1]")] {
+    let in_form = |form| Step::Search { shelf: 0, kind: Kind::Hash, form };
+    for wrong in [
+        (Step::Read(0), "other"),
+        (SEARCH, "[:2 doc:0 doc:0]"),
+        (SEARCH, "[:2 doc:0 doc:1]"),
+        (in_form(Form::ByWord("total")), "[:1 doc:0]"),
+        (in_form(Form::ByNumber), "[:2 doc:0 doc:3]"),
+    ] {
         assert_eq!(anomaly(false, &[WRITTEN, wrong]), Some(Anomaly::UnexpectedReply));
     }
 }
