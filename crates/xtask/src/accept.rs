@@ -20,6 +20,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("standby", "standby-speed"),
     ("follower", "follower-cost"),
     ("vectors", "vector-speed"),
+    ("search", "search-speed"),
     ("compression", "compression-speed"),
     ("capacity", "compression"),
     ("memory", "idle-memory"),
@@ -60,7 +61,10 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     tools::install_clients(root)?;
     frameworks::install(root)?;
     web_clients::install(root)?;
-    if arguments.iter().any(|name| ["all", "upgrade", "nemesis"].contains(name)) {
+    if arguments
+        .iter()
+        .any(|name| ["all", "upgrade", "nemesis", "search-speed", "vector-speed"].contains(name))
+    {
         released::install(root)?;
     }
     if !arguments.contains(&"--binary") {
@@ -79,7 +83,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, standby, follower, capacity, compression, vectors, peers, hitratio, durability, expiry, queues, \
+        "which bench: latency, http, lua, memory, standby, follower, capacity, compression, vectors, search, peers, hitratio, durability, expiry, queues, \
          transactions or backup?",
     )?;
     match name.as_str() {

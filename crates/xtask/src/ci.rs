@@ -21,7 +21,7 @@ const QUICK_SCENARIOS: &[&str] =
 const CI_SCENARIOS: &[&str] =
     &["differential", "branching", "command-table", "followers", "openapi", "upstash", "console"];
 
-/// `--full` runs every scenario but these. The first seven measure speed ratios, so on a busy machine they
+/// `--full` runs every scenario but these. The first eight measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
 const NOT_IN_TESTS: &[&str] = &[
     "latency",
@@ -30,6 +30,7 @@ const NOT_IN_TESTS: &[&str] = &[
     "standby-speed",
     "follower-cost",
     "vector-speed",
+    "search-speed",
     "compression-speed",
     "migration",
     "false-failovers",

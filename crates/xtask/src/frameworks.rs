@@ -50,6 +50,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("SeaweedFS", Source::Conda(&SEAWEEDFS)),
     ("Schemathesis", Source::Tool(install_schemathesis)),
     ("search libraries", Source::Tool(crate::tools::install_search_libraries)),
+    ("search suites", Source::Tool(crate::tools::install_search_suites)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
     ("redis-tests", Source::Tool(crate::redis_tests::install)),
     ("Helm", Source::Conda(&HELM)),

@@ -61,7 +61,7 @@ usage: cargo xtask COMMAND
                              lint the workflows; from scratch: type-check for macOS, cargo install --git, cargo package
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
                              acceptance runs against real processes; all of them without a name
-  bench latency|http|lua|memory|standby|follower|capacity|compression|vectors
+  bench latency|http|lua|memory|standby|follower|capacity|compression|vectors|search
                              the acceptance runs that are benches
   bench peers [PART..] [--all] [--short] [--binary PATH] [--print-only] [--help]
                              memory, CPU time and stalls beside Valkey and Redis; writes docs/performance.md

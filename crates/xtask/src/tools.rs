@@ -210,8 +210,52 @@ pub(crate) fn install_search_libraries(root: &Path) -> Result<()> {
         "redis-om==1.2.0",
         "litellm==1.115.1",
         "redis==8.2.1",
+        "tantivy==0.27.0",
     ];
     from_pypi(root, "search-libraries", "python", PACKAGES).map(drop)
+}
+
+/// Installs the source packages of RedisVL and redis-om, which have their tests, and what those need.
+pub(crate) fn install_search_suites(root: &Path) -> Result<()> {
+    const SOURCES: &[&str] = &["redisvl==0.30.0", "redis-om==1.2.0"];
+    // PyPI's build of torch comes with gigabytes of libraries for graphics cards.
+    const MODELS: &[&str] =
+        &["python=3.12", "pip", "pytorch-cpu", "sentence-transformers=5.3", "libblas=*=*openblas"];
+    const PACKAGES: &[&str] = &[
+        "redis==8.2.1",
+        "pytest==8.4.2",
+        "pytest-asyncio==0.23.8",
+        "sql-redis==0.7.1",
+        "nltk==3.10.4",
+        "fastmcp==3.3.1",
+        "pydantic-settings==2.17.0",
+        "email-validator==2.4.0",
+    ];
+    let dir = from_conda(root, "search-suites", MODELS)?;
+    let (stamp, python) = (
+        Stamp::new(&dir, "suites", &[SOURCES, PACKAGES].concat()),
+        dir.join("bin/python").display().to_string(),
+    );
+    if stamp.holds() {
+        return Ok(());
+    }
+    let pip = |arguments: &[&[&str]]| {
+        run(
+            &dir,
+            &python,
+            &[&["-m", "pip", "--quiet", "--disable-pip-version-check"], &arguments.concat()[..]].concat(),
+        )
+    };
+    pip(&[&["install"], SOURCES, PACKAGES])?;
+    pip(&[&["download", "--no-deps", "--no-binary=redisvl,redis-om"], SOURCES])?;
+    for source in SOURCES {
+        run(
+            &dir,
+            "tar",
+            &["--extract", "--file", &format!("{}.tar.gz", source.replace('-', "_").replace("==", "-"))],
+        )?;
+    }
+    stamp.write()
 }
 
 /// Installs Schemathesis, in an environment of its own.

@@ -256,6 +256,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: search::run_libraries,
     },
     Scenario {
+        name: "search-suites",
+        what: "the own tests of RedisVL and redis-om",
+        run: search::run_suites,
+    },
+    Scenario {
+        name: "search-availability",
+        what: "searches on 100,000 vectors through a kill, a rolling restart and a join",
+        run: search::availability::run,
+    },
+    Scenario {
+        name: "search-speed",
+        what: "text queries and aggregations beside the last release and tantivy",
+        run: search::speed::run,
+    },
+    Scenario {
         name: "search-memory",
         what: "an index that is larger than maxmemory",
         run: search::memory::run,

@@ -1,6 +1,7 @@
 //! Vector search on the embeddings in `shared/vectors`: recall, memory, and speed beside Redis's vector sets.
 
 use super::model::{call, exchange, text, words};
+use crate::scenarios::upgrade::RELEASED;
 use harness::Result;
 use harness::context::Context;
 use harness::report::Report;
@@ -15,6 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const PIPELINE: usize = 50;
 /// Distances that differ by less are a tie.
 const ROUNDING: f32 = 1e-5;
+/// The default of RedisVL's semantic cache.
+const RADIUS: f32 = 0.1;
+const RANGE_QUERIES: usize = 5_000;
 const MISSING: &str = "there are no embeddings in ../shared/vectors";
 
 type Vector = Vec<f32>;
@@ -114,7 +118,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         return Ok(Report::not_for_here(MISSING));
     }
     let data = Data::read(context, 0, 1_000)?;
-    let (_server, mut client) = start(context, &data)?;
+    let (_server, mut client) = start(&context.binary, &data)?;
     let mut report = Report::default();
     let memory = client.figure("memory", "used_memory")? as f64;
     report.at_least("recall of HNSW", data.recall(&mut client, 0, &knn("hnsw", ""))?, 0.99, "");
@@ -143,7 +147,9 @@ pub(crate) fn run_speed(context: &Context) -> Result<Report> {
     let mut report = Report::default();
     for len in [10_000, 100_000].into_iter().take(if context.short { 1 } else { 2 }) {
         let data = Data::read(context, len, 500)?;
-        let (ours, mut client) = start(context, &data)?;
+        let (ours, mut client) = start(&context.binary, &data)?;
+        let bytes = client.figure("memory", "used_memory_dataset")? as f64 / data.base.len() as f64;
+        report.at_most(&format!("{len}: memory of a vector with its key"), bytes, 2_500.0, "bytes");
         let redis = Running::start(&Target::redis_8(&context.root)?, SERVER_PROCESSOR, 1)?;
         data.write(&mut RespClient::connect(redis.address, TIMEOUT)?, 0, |key, blob| {
             [words("VADD set FP32"), vec![blob, key.to_string().into()]].concat()
@@ -165,6 +171,9 @@ pub(crate) fn run_speed(context: &Context) -> Result<Report> {
                 break;
             }
         }
+        if len == 10_000 {
+            ranges(context, &data, (&ours, &mut client), &mut report)?;
+        }
         create(&mut client, "flat")?;
         let ((recall, own), (_, exact)) =
             (data.cost(&ours, &knn("hnsw", ""))?, data.cost(&ours, &knn("flat", ""))?);
@@ -173,8 +182,42 @@ pub(crate) fn run_speed(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-fn start(context: &Context, data: &Data) -> Result<(Running, RespClient)> {
-    let server = Running::start(&Target::hypercache(&context.binary)?, SERVER_PROCESSOR, 1)?;
+/// What a semantic cache sends, beside the last release, whose ranges are exact.
+fn ranges(
+    context: &Context,
+    data: &Data,
+    ours: (&Running, &mut RespClient),
+    report: &mut Report,
+) -> Result<()> {
+    let query = format!("@v:[VECTOR_RANGE {RADIUS} $v]=>{{$YIELD_DISTANCE_AS: d}}");
+    let head = [
+        words("FT.SEARCH hnsw"),
+        vec![query.into()],
+        words("RETURN 1 d SORTBY d LIMIT 0 1 DIALECT 2 PARAMS 2 v"),
+    ]
+    .concat();
+    // The matches of all queries, and the microseconds of one.
+    let measure = |server: &Running, client: &mut RespClient| -> Result<(f64, f64)> {
+        let (before, mut found) = (cpu_of(server.pid())?, 0.0);
+        for (query, _) in data.queries.iter().cycle().take(RANGE_QUERIES) {
+            let reply = text(&client.command(&[&head[..], &[blob(query)]].concat())?);
+            found += reply.split(' ').next().unwrap_or_default().parse::<f64>().map_err(|_| reply.clone())?;
+        }
+        Ok((found, (cpu_of(server.pid())? - before).as_secs_f64() * 1e6 / RANGE_QUERIES as f64))
+    };
+    let (released, mut client) = start(&context.root.join(RELEASED), data)?;
+    let ((found, own), (all, theirs)) = (measure(ours.0, ours.1)?, measure(&released, &mut client)?);
+    report.note(format!(
+        "a range of {:.1} vectors: {own:.0} us; the last release {theirs:.0} us",
+        all / RANGE_QUERIES as f64
+    ));
+    report.at_least("recall of a range", found / all, 0.99, "");
+    report.at_least("speed of a range, of the last release's", theirs / own, 5.0, "x");
+    Ok(())
+}
+
+fn start(binary: &std::path::Path, data: &Data) -> Result<(Running, RespClient)> {
+    let server = Running::start(&Target::hypercache(binary)?, SERVER_PROCESSOR, 1)?;
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
     data.write(&mut client, 0, hset)?;
     create(&mut client, "hnsw")?;
@@ -192,7 +235,7 @@ fn create(client: &mut RespClient, algorithm: &str) -> Result<()> {
 }
 
 /// Until then, vectors that are not in the graph are measured exactly.
-fn await_index(client: &mut RespClient, index: &str) -> Result<()> {
+pub(super) fn await_index(client: &mut RespClient, index: &str) -> Result<()> {
     let began = Instant::now();
     while !text(&call(client, &format!("FT.INFO {index}"))?).contains(" indexing 0 percent_indexed 1 ") {
         if began.elapsed() > TIMEOUT {
