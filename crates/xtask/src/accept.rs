@@ -61,11 +61,11 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     tools::install_clients(root)?;
     frameworks::install(root)?;
     web_clients::install(root)?;
-    if arguments
-        .iter()
-        .any(|name| ["all", "upgrade", "nemesis", "search-speed", "vector-speed"].contains(name))
-    {
+    if arguments.iter().any(|name| ["all", "upgrade", "nemesis"].contains(name)) {
         released::install(root)?;
+    }
+    if arguments.iter().any(|name| ["all", "search-speed", "vector-speed"].contains(name)) {
+        released::install_optimised(root)?;
     }
     if !arguments.contains(&"--binary") {
         cargo(root, &["build", "--profile=dist", "--locked", "--bin", "hypercache"])?;

@@ -1,4 +1,4 @@
-//! Builds the server of the previous release from the repository's history, for the scenario `upgrade`.
+//! Builds the server of the previous release from the repository's history, for the scenario `upgrade` and for benches.
 
 use crate::Result;
 use crate::artifacts::Build;
@@ -10,10 +10,7 @@ use std::path::Path;
 /// The previous release, 0.2.0.
 const COMMIT: &str = "f6eb9dd";
 
-/// Its name under `.tools` and `.tools/missing`.
-const NAME: &str = "released";
-
-/// Only its behaviour matters, so it is optimised no more than the servers of tests are.
+/// Where only its behaviour matters, it is optimised no more than the servers of tests are.
 const CHEAP_PROFILE: &[&str] = &[
     "--release",
     "--config=profile.release.opt-level=1",
@@ -24,13 +21,22 @@ const CHEAP_PROFILE: &[&str] = &[
 
 /// Builds `.tools/released/hypercache` unless it exists. A missing git or commit is recorded instead.
 pub(crate) fn install(root: &Path) -> Result<()> {
-    let dir = tools_dir(root).join(NAME);
+    install_as(root, "released", CHEAP_PROFILE)
+}
+
+/// Likewise `.tools/released-dist/hypercache`, as it was packaged.
+pub(crate) fn install_optimised(root: &Path) -> Result<()> {
+    install_as(root, "released-dist", &["--profile=dist"])
+}
+
+fn install_as(root: &Path, name: &str, profile: &[&str]) -> Result<()> {
+    let dir = tools_dir(root).join(name);
     let (server, stamp) = (dir.join("hypercache"), Stamp::new(&dir, "server", &[COMMIT]));
     if stamp.holds() && server.exists() {
-        return note_missing(root, NAME, None);
+        return note_missing(root, name, None);
     }
     if let Some(reason) = why_unavailable(root) {
-        return note_missing(root, NAME, Some(&reason));
+        return note_missing(root, name, Some(&reason));
     }
     let source = dir.join("source");
     let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
@@ -42,12 +48,11 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     run(root, "git", &["archive", "--output", &archive, COMMIT])?;
     run(&source, "tar", &["--extract", "--no-same-owner", "--file", &archive])?;
     // In a shared target directory cargo would take the current crates, which are newer, for builds of these.
-    let build =
-        Build::run(&source, &[CHEAP_PROFILE, &["--target-dir", "target", "-p", "hypercache"]].concat())?;
+    let build = Build::run(&source, &[profile, &["--target-dir", "target", "-p", "hypercache"]].concat())?;
     fs::rename(build.program("hypercache")?, &server).map_err(failed)?;
     fs::remove_dir_all(&source).map_err(failed)?;
     stamp.write()?;
-    note_missing(root, NAME, None)
+    note_missing(root, name, None)
 }
 
 fn why_unavailable(root: &Path) -> Option<String> {

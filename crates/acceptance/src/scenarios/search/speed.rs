@@ -1,8 +1,7 @@
 //! Text queries and aggregations beside the last release and tantivy, and what an index costs writes and memory.
 
 use super::model::{call, exchange, text, words};
-use super::vectors::await_index;
-use crate::scenarios::upgrade::RELEASED;
+use super::vectors::{RELEASED, await_index};
 use harness::Result;
 use harness::context::Context;
 use harness::report::Report;

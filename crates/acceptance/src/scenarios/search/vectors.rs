@@ -1,7 +1,6 @@
 //! Vector search on the embeddings in `shared/vectors`: recall, memory, and speed beside Redis's vector sets.
 
 use super::model::{call, exchange, text, words};
-use crate::scenarios::upgrade::RELEASED;
 use harness::Result;
 use harness::context::Context;
 use harness::report::Report;
@@ -10,6 +9,8 @@ use harness::servers::{Running, SERVER_PROCESSOR, Target, cpu_of};
 use std::time::{Duration, Instant};
 use stdx::Random;
 
+/// The last release, as it was packaged.
+pub(super) const RELEASED: &str = ".tools/released-dist/hypercache";
 const DIMENSIONS: usize = 384;
 const NEIGHBOURS: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(300);
