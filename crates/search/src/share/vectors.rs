@@ -18,8 +18,6 @@ const SCANNED_MAX: usize = 512;
 const SCANNED_SHARE: usize = 16;
 /// So many more are kept, in place of those that change before they are read.
 const SPARE_NEIGHBOURS: usize = 4;
-/// A scan prefetches the vector so many documents ahead.
-const PREFETCHED_AHEAD: usize = 3;
 /// About the nanoseconds to find the place of a slot.
 const PLACE_COST: usize = 20;
 
@@ -169,23 +167,14 @@ impl Share<'_> {
     ) {
         let segment = &self.snapshot.live(at).segment;
         let documents = documents & segment.field(target.field).present.window(number);
-        let is_overlay = self.snapshot.overlay.as_ref().is_some_and(|it| it.0 == at);
-        let (vectors, mut ahead) = (self.snapshot.vectors(target.field).read(), documents.documents(number));
-        let mut prefetch =
-            || ahead.next().into_iter().for_each(|it| vectors.prefetch(segment.records[it as usize].slot));
-        (0..PREFETCHED_AHEAD).for_each(|_| prefetch());
-        for document in documents.documents(number) {
-            prefetch();
-            let record = &segment.records[document as usize];
-            visit(
-                document,
-                if is_overlay {
-                    Estimate::UNKNOWN
-                } else {
-                    vectors.estimate(record.slot, record.digest, &target.point)
-                },
-            );
+        if self.snapshot.overlay.as_ref().is_some_and(|it| it.0 == at) {
+            return documents.documents(number).for_each(|document| visit(document, Estimate::UNKNOWN));
         }
+        let keys = documents.documents(number).map(|document| {
+            let record = &segment.records[document as usize];
+            (document, record.slot, record.digest)
+        });
+        self.snapshot.vectors(target.field).read().estimate_each(keys, &target.point, visit);
     }
 
     /// The exact one.

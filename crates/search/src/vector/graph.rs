@@ -26,6 +26,8 @@ struct Near(i64);
 
 impl Near {
     fn new(distance: f32, id: u32) -> Near {
+        // A sum that has overflowed in both directions is no number.
+        let distance = distance.min(f32::INFINITY);
         Near(i64::from(Near::ordered(distance.to_bits().cast_signed())) << u32::BITS | i64::from(id))
     }
 
@@ -86,6 +88,13 @@ impl Graph {
     #[inline]
     pub(super) fn point(&self, id: u32) -> &Point {
         &self.node(id).point
+    }
+
+    /// For [`Graph::point`]. There need be no such vector.
+    #[inline]
+    pub(super) fn prefetch_node(&self, id: u32) {
+        let node = self.nodes.as_ptr().wrapping_add(id as usize).cast::<u8>();
+        [node, node.wrapping_add(size_of::<Node>() - 1)].into_iter().for_each(prefetch_address);
     }
 
     /// Sets a vector, and returns its memory. An unchanged one keeps its links.

@@ -4,12 +4,15 @@ use super::field::{Vector, VectorField};
 use super::graph::Graph;
 use super::point::{Estimate, Point};
 use roaring::RoaringBitmap;
+use stdx::prefetch::prefetch;
 
 const NONE: u32 = u32::MAX;
 /// The least width of a search unless its query names one. Redis's default of 10 misses every tenth neighbour.
 const EF_MIN: usize = 64;
 /// The width of the search that leads into a range.
 const RANGE_EF: usize = 40;
+/// A scan prefetches the vector so many documents ahead.
+const PREFETCHED_AHEAD: usize = 6;
 
 /// The key that a vector belongs to.
 #[derive(Clone, Copy)]
@@ -70,21 +73,37 @@ impl Vectors {
         self.remove_from(first)
     }
 
-    /// The distance of the nearest vector of a key, if this has that version of it.
+    /// Visits documents, each given with the slot and the digest of its key, with the distance of their nearest
+    /// vector. That is unknown if this has another version of the key.
     #[inline]
-    pub(crate) fn estimate(&self, slot: u32, digest: u64, point: &Point) -> Estimate {
-        let ids = self.ids(slot).take_while(|id| self.owners[*id as usize].digest == digest);
-        let nearer = |a: Estimate, b: Estimate| Estimate {
-            distance: a.distance.min(b.distance),
-            error: a.error.max(b.error),
-        };
-        ids.map(|id| self.graph.point(id).estimate(point)).reduce(nearer).unwrap_or(Estimate::UNKNOWN)
-    }
-
-    /// For [`Vectors::estimate`].
-    #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) {
-        self.ids(slot).take(1).for_each(|id| self.graph.point(id).prefetch());
+    pub(crate) fn estimate_each(
+        &self,
+        documents: impl Iterator<Item = (u32, u32, u64)>,
+        point: &Point,
+        mut visit: impl FnMut(u32, Estimate),
+    ) {
+        // Each look-up is a pass of its own, so that its cache misses overlap.
+        let firsts: Vec<_> =
+            documents.map(|(document, slot, digest)| (document, self.first(slot), digest)).collect();
+        firsts.iter().filter(|it| it.1 != NONE).for_each(|&(_, id, _)| {
+            prefetch(&self.owners[id as usize]);
+            self.graph.prefetch_node(id);
+        });
+        let mut ahead = firsts.iter().filter(|it| it.1 != NONE).map(|it| self.graph.point(it.1));
+        ahead.by_ref().take(PREFETCHED_AHEAD).for_each(Point::prefetch);
+        for &(document, mut id, digest) in &firsts {
+            ahead.next().into_iter().for_each(Point::prefetch);
+            let mut nearest: Option<Estimate> = None;
+            while let Some(owner) = self.owners.get(id as usize).filter(|it| it.digest == digest) {
+                let own = self.graph.point(id).estimate(point);
+                nearest = Some(nearest.map_or(own, |other| Estimate {
+                    distance: own.distance.min(other.distance),
+                    error: own.error.max(other.error),
+                }));
+                id = owner.next;
+            }
+            visit(document, nearest.unwrap_or(Estimate::UNKNOWN));
+        }
     }
 
     /// The slots among which the `count` nearest accepted ones most likely are. `None` if a walk cannot tell.
@@ -149,12 +168,6 @@ impl Vectors {
     #[inline]
     fn first(&self, slot: u32) -> u32 {
         self.firsts.get(slot as usize).copied().unwrap_or(NONE)
-    }
-
-    #[inline]
-    fn ids(&self, slot: u32) -> impl Iterator<Item = u32> {
-        let some = |id: u32| Some(id).filter(|id| *id != NONE);
-        std::iter::successors(some(self.first(slot)), move |id| some(self.owners[*id as usize].next))
     }
 
     /// Where the id of the vector after this one stands, or after [`NONE`] that of the first.
