@@ -170,7 +170,10 @@ pub(crate) fn parse_number(text: &[u8]) -> Option<f64> {
 
 /// Integers in full, and others with twelve digits, as Redis has them.
 pub(crate) fn format_number(number: f64) -> String {
+    if number.fract() == 0.0 && number.abs() < i64::MAX as f64 {
+        return (number as i64).to_string();
+    }
     let rounded =
-        if number.fract() == 0.0 { number + 0.0 } else { format!("{number:.11e}").parse().unwrap_or(number) };
+        if number.fract() == 0.0 { number } else { format!("{number:.11e}").parse().unwrap_or(number) };
     rounded.to_string().to_ascii_lowercase()
 }

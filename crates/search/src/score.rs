@@ -4,8 +4,8 @@ use crate::Result;
 use crate::arguments::unsupported;
 use crate::segment::{Impact, Segment};
 
-/// BM25's saturation of repeated words, and its weight of a document's length.
-const K1: f64 = 1.2;
+/// BM25's saturation of repeated words, and its weight of a document's length. Redis has them in single precision.
+const K1: f64 = 1.2f32 as f64;
 const B: f64 = 0.75;
 const LEGACY_B: f64 = 0.5;
 

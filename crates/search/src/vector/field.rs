@@ -8,8 +8,6 @@ use half::{bf16, f16};
 const DIMENSIONS_MAX: usize = 32_768;
 const LINKS_MAX: usize = 128;
 pub(crate) const EF_MAX: usize = 4_096;
-/// Sums of the squares of larger components could overflow.
-const COMPONENT_MAX: f32 = 1e16;
 /// A smaller cosine distance is computed from the difference, so that rounding does not part a vector from itself.
 const NEAR_COSINE: f32 = 1e-4;
 
@@ -140,9 +138,8 @@ impl VectorField {
         if self.component != Component::Float64 {
             return Ok(vector);
         }
-        let length = numbers.iter().map(|it| it * it).sum::<f64>().sqrt();
-        if self.metric == Metric::Cosine && length > 0.0 {
-            numbers.iter_mut().for_each(|component| *component /= length);
+        if self.metric == Metric::Cosine {
+            numbers = normalized(numbers);
         }
         Ok(Vector { single: numbers.iter().map(|it| *it as f32).collect(), double: numbers })
     }
@@ -150,32 +147,33 @@ impl VectorField {
     fn checked(&self, mut single: Vec<f32>) -> Result<Vector> {
         if single.len() != self.dimensions {
             return Err(format!("has {} dimensions, and the index needs {}", single.len(), self.dimensions));
-        } else if !single.iter().fold(true, |fits, component| fits & (component.abs() <= COMPONENT_MAX)) {
-            return Err(format!("has a component that is no number or beyond {COMPONENT_MAX:e}"));
+        } else if !single.iter().fold(true, |fits, component| fits & component.is_finite()) {
+            return Err(format!("has a component that is no number or beyond {:e}", f32::MAX));
         }
-        let length = if self.metric == Metric::Cosine { dot(&single, &single).sqrt() } else { 0.0 };
-        if length > 0.0 {
-            single.iter_mut().for_each(|component| *component /= length);
+        match (self.metric == Metric::Cosine).then(|| dot(&single, &single)) {
+            Some(square) if square.is_normal() => single.iter_mut().for_each(|it| *it /= square.sqrt()),
+            // Single precision cannot hold the square.
+            Some(_) => single = normalized(widened(&single)).iter().map(|it| *it as f32).collect(),
+            None => {}
         }
         Ok(Vector { single, double: Vec::new() })
     }
 
     /// The exact one.
     pub(crate) fn distance(&self, a: &Vector, b: &Vector) -> f64 {
-        let pairs = a.double.iter().zip(&b.double);
-        let squared_distance = || pairs.clone().map(|(a, b)| (a - b) * (a - b)).sum::<f64>();
-        let product_distance = || 1.0 - pairs.clone().map(|(a, b)| a * b).sum::<f64>();
-        match self.metric {
-            _ if self.component != Component::Float64 => self.metric.distance(&a.single, &b.single).into(),
-            Metric::L2 => squared_distance(),
-            Metric::Cosine if product_distance() < NEAR_COSINE.into() => squared_distance() / 2.0,
-            Metric::Cosine | Metric::InnerProduct => product_distance(),
+        if self.component == Component::Float64 {
+            return self.metric.double_distance(&a.double, &b.double);
+        }
+        match self.metric.distance(&a.single, &b.single) {
+            distance if distance.is_finite() => distance.into(),
+            _ => self.metric.double_distance(&widened(&a.single), &widened(&b.single)),
         }
     }
 
     /// A radius with the precision of its distances.
     pub(crate) fn rounded(&self, radius: f64) -> f64 {
-        if self.component == Component::Float64 { radius } else { (radius as f32).into() }
+        let is_double = self.component == Component::Float64 || radius > f32::MAX.into();
+        if is_double { radius } else { (radius as f32).into() }
     }
 
     /// A distance as a score, which is 1 for the same vector.
@@ -195,6 +193,26 @@ impl Metric {
             },
         }
     }
+
+    fn double_distance(self, a: &[f64], b: &[f64]) -> f64 {
+        let squared_distance = || a.iter().zip(b).map(|(a, b)| (a - b) * (a - b)).sum::<f64>();
+        let product_distance = || 1.0 - a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
+        match self {
+            Metric::L2 => squared_distance(),
+            Metric::Cosine if product_distance() < NEAR_COSINE.into() => squared_distance() / 2.0,
+            Metric::Cosine | Metric::InnerProduct => product_distance(),
+        }
+    }
+}
+
+fn widened(components: &[f32]) -> Vec<f64> {
+    components.iter().copied().map(f64::from).collect()
+}
+
+fn normalized(mut components: Vec<f64>) -> Vec<f64> {
+    let length = components.iter().map(|it| it * it).sum::<f64>().sqrt();
+    components.iter_mut().filter(|_| length > 0.0).for_each(|component| *component /= length);
+    components
 }
 
 fn named<T: Copy>(all: &[(&str, T)], kind: &str, name: &str) -> Result<T> {

@@ -101,7 +101,7 @@ impl Point {
             let rounding = (1.0 + self.length * other.length) * ROUNDING_MAX;
             self.error * (other.length + other.error) + other.error * self.length + rounding
         };
-        Estimate { distance, error }
+        if (distance + error).is_finite() { Estimate { distance, error } } else { Estimate::UNKNOWN }
     }
 
     /// The share of an [`Estimate::error`] that is hardly ever exceeded: the errors of the components cancel out.
@@ -155,13 +155,13 @@ mod tests {
                 ["FLAT", "6", "TYPE", kind, "DIM", "256", "DISTANCE_METRIC", metric].map(str::as_bytes);
             let field = VectorField::parse(&mut Arguments(&words)).unwrap();
             // Beside a first component of 127, all others are rounded in the same direction.
-            let vectors = [0.0, 0.49, 0.490_000_001, -0.51, 1.49, 63.49, 127.0, -127.0]
+            let vectors = [0.0, 0.49, 0.490_000_001, -0.51, 1.49, 63.49, 127.0, -127.0, 1e18, 3e38, -3e38]
                 .map(|rest| field.prepared([vec![127.0], vec![rest; 255]].concat()).unwrap());
             for (a, b) in vectors.iter().flat_map(|a| vectors.iter().map(move |b| (a, b))) {
                 let (exact, estimate) =
                     (field.distance(a, b), Point::new(a, &field).estimate(&Point::new(b, &field)));
                 assert!(
-                    (estimate.least()..=estimate.most()).contains(&exact),
+                    exact.is_finite() && (estimate.least()..=estimate.most()).contains(&exact),
                     "{kind} {metric}: {exact}, {estimate:?}"
                 );
             }

@@ -241,3 +241,40 @@ fn a_field_without_an_index_matches_nothing_and_still_sorts() {
         ],
     );
 }
+
+/// Examples for Redis write vectors as text, whose components are as large.
+#[test]
+fn a_vector_may_have_any_finite_components() {
+    let vector = |components: [f32; 2]| components.map(f32::to_le_bytes).concat();
+    for kind in ["FLAT", "HNSW"] {
+        for (metric, query, expected) in [
+            ("L2", [2e20, 2e20], "4 near axis tiny far"),
+            ("IP", [2e20, -1e20], "4 far axis near tiny"),
+            ("COSINE", [1e-30, 1e-30], "4 near axis far tiny"),
+        ] {
+            let mut primaries = Primaries::new(&format!(
+                "SCHEMA v VECTOR {kind} 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC {metric}"
+            ));
+            for (key, components) in [
+                ("near", [2e20, 3e20]),
+                ("axis", [2e20, 0.0]),
+                ("far", [3e38, -3e38]),
+                ("tiny", [-1e-30, 0.0]),
+            ] {
+                primaries.set(key, Some(crate::primaries::Hash([("v".into(), vector(components))].into())));
+            }
+            primaries.settle();
+            let found =
+                primaries.ask_with("SEARCH `*=>[KNN 4 @v $v AS d]` SORTBY d NOCONTENT", &vector(query));
+            assert_eq!(found, expected, "{kind} {metric}");
+        }
+    }
+}
+
+#[test]
+fn a_large_integer_is_shown_with_all_its_digits() {
+    check(
+        &mut Primaries::with("SCHEMA n NUMERIC", &[("a", "n 637387878524969984")]),
+        &[("AGGREGATE * APPLY @n*10 AS n", "1 [n 6373878785249699840]")],
+    );
+}
