@@ -97,15 +97,45 @@ impl Matcher<'_> {
     pub(super) fn essential(&self, least: f64, of: &Scored<'_>) -> Window {
         /// Covers the rounding of a sum in another order.
         const MARGIN: f64 = 1.0 + 1e-9;
+        /// A union of no more parts is worth looking at their combinations, of up to so many.
+        const COMBINED_PARTS_MAX: usize = 32;
+        const COMBINATION_MAX: usize = 5;
         let Kind::Or(parts) = &self.kind else { return self.found };
-        let mut bounds: Vec<(f64, Window)> = parts.iter().map(|it| (0.0, it.found)).collect();
-        parts.iter().zip(&mut bounds).for_each(|(part, (bound, _))| part.add_bound(1.0, bound, of));
-        bounds.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let mut sum = 0.0;
-        let essential = bounds.into_iter().skip_while(|(bound, _)| {
-            sum += bound;
-            sum * MARGIN < least
+        let bounded = parts.iter().filter(|it| !it.found.is_empty()).map(|part| {
+            let mut bound = 0.0;
+            part.add_bound(1.0, &mut bound, of);
+            BoundedPart { found: &part.found, bound, sum: 0.0 }
         });
-        essential.fold(Window::EMPTY, |all, (_, found)| all | found)
+        let (mut parts, mut sum) = (Vec::from_iter(bounded), 0.0);
+        parts.sort_by(|a, b| a.bound.total_cmp(&b.bound));
+        for part in &mut parts {
+            sum += part.bound;
+            part.sum = sum;
+        }
+        let depth = if parts.len() <= COMBINED_PARTS_MAX { COMBINATION_MAX } else { 1 };
+        reaching(&parts, least / MARGIN, self.found, depth)
     }
+}
+
+struct BoundedPart<'a> {
+    found: &'a Window,
+    bound: f64,
+    /// Of its bound and those of the parts before it.
+    sum: f64,
+}
+
+/// Those among some documents whose parts have bounds that add up to `least`, or that have `depth` parts which may.
+fn reaching(parts: &[BoundedPart<'_>], least: f64, mut among: Window, depth: usize) -> Window {
+    if least <= 0.0 || depth == 0 {
+        return among;
+    }
+    let mut reached = Window::EMPTY;
+    for (at, part) in parts.iter().enumerate().rev().take_while(|(_, part)| part.sum >= least) {
+        let with_it = among & *part.found;
+        if !with_it.is_empty() {
+            reached = reached | reaching(&parts[..at], least - part.bound, with_it, depth - 1);
+            among = among - with_it;
+        }
+    }
+    reached
 }
