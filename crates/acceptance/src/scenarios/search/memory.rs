@@ -1,8 +1,8 @@
-//! The memory of an index over words that hardly repeat, such as the ids in a log.
+//! The memory of an index over words that hardly repeat, such as the ids in a log, and that of a large result.
 
 use super::model::{call, exchange, text, words};
 use harness::Result;
-use harness::cluster::{Cluster, Options};
+use harness::cluster::{Cluster, Options, peak_resident_bytes};
 use harness::context::Context;
 use harness::report::Report;
 use harness::resp_client::RespClient;
@@ -47,7 +47,31 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         let uncounted = percent(client, "used_memory")? - percent(client, "used_memory_dataset")?;
         report.at_most(&format!("memory beside the data of {left} keys"), uncounted, 25.0, "%");
     }
+    large_rows(context, &mut report)?;
     Ok(report)
+}
+
+/// Each request names a field of 1 MB many times.
+fn large_rows(context: &Context, report: &mut Report) -> Result<()> {
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(1))?;
+    let (node, large) = (&cluster.nodes[0], format!("HSET k t {}", "x".repeat(1 << 20)));
+    let client = &mut RespClient::connect(node.address.resp, TIMEOUT)?;
+    for command in ["CONFIG SET maxmemory 64mb", CREATE, &large, COUNT] {
+        call(client, command)?;
+    }
+    let before = peak_resident_bytes(node.pid()?)?;
+    for (name, steps) in [
+        ("GROUPBY", format!("GROUPBY 300{}", " @t".repeat(300))),
+        ("APPLY", (0..120).map(|nth| format!("APPLY upper(@t) AS t{nth}")).collect::<Vec<_>>().join(" ")),
+        ("format", format!("APPLY format('{}'{}) AS f", "%s".repeat(300), ",@t".repeat(300))),
+    ] {
+        let reply = text(&exchange(client, &[words(&format!("FT.AGGREGATE i * {steps}"))])?[0]);
+        let start: String = reply.chars().take(100).collect();
+        report.require(&format!("{name} is refused"), reply.contains("bytes for one result"), start);
+    }
+    let growth = (peak_resident_bytes(node.pid()?)? - before) as f64 / f64::from(1 << 20);
+    report.at_most("what the refusals add to the peak of memory", growth, 32.0, "MB");
+    Ok(())
 }
 
 fn write(client: &mut RespClient, key: u64, seed: u64) -> Result<()> {
