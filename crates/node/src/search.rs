@@ -29,8 +29,9 @@ use stdx::Mono;
 use stdx::stores::Stores;
 use store::IndexTable;
 
-/// A partition with no more changed keys counts as indexed: a search reads them in a few milliseconds.
-const INDEXED_CHANGES_MAX: usize = 128;
+/// A partition with no more changed keys counts as indexed. Steady writes always leave a few, and the first search
+/// after a handover may have to read those of many partitions.
+const INDEXED_CHANGES_MAX: usize = 4;
 
 /// The search indexes of this node, by their ids.
 pub(crate) struct Indexes {

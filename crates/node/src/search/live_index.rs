@@ -142,7 +142,8 @@ impl LiveIndex {
         if !stdx::planted("search-a-stale-index") {
             self.collect(state);
         }
-        Ticket { clock: state.clock, wall, partitions: Some(partitions) }
+        let partitions = (!stdx::planted("search-awaits-other-partitions")).then_some(partitions);
+        Ticket { clock: state.clock, wall, partitions }
     }
 
     /// The index once it is as the ticket asks; until then each call does a step.

@@ -338,6 +338,7 @@ impl Proposer {
         };
         let awaits_indexes = taken_max == HAND_OVERS_PER_BATCH
             && !map.stores().indexes().is_empty()
+            && !planted("hand-over-before-indexing")
             && map.feature_level() >= cluster::FeatureLevel::V0_3;
         let mut taken = 0;
         for (partition, expected, to) in wanted {

@@ -71,6 +71,53 @@ fn a_reply_waits_for_the_replicas_of_what_it_shows() {
     assert_eq!(text(&cluster.wait(clients[3 - replica])), format!(r#"[(1) "{key}"]"#));
 }
 
+/// Each takes several steps to index.
+fn write_long_documents(cluster: &mut Cluster, client: ClientId, len: usize) {
+    let words = Vec::from_iter((0..2_000).map(|nth| format!("w{nth}"))).join(",");
+    (0..len).for_each(|key| cluster.check(client, &format!("HSET {key} n {key} t {words}"), "(2)"));
+    cluster.check(client, "FT.SEARCH i * LIMIT 0 0", &format!("[({len})]"));
+}
+
+#[test]
+fn no_search_waits_while_a_node_that_has_returned_builds_its_index() {
+    stdx::planted::guards_against(&["hand-over-before-indexing", "search-awaits-other-partitions"], || {
+        let (mut cluster, [client, ..]) = with_index(1);
+        // With so many fields, indexing takes far longer than copying.
+        let fields = String::from_iter((0..20).map(|nth| format!(" t AS t{nth} TEXT")));
+        cluster.check(client, &format!("FT.ALTER i SCHEMA ADD{fields}"), "OK");
+        write_long_documents(&mut cluster, client, 100);
+        cluster.nodes[2].paused = true;
+        cluster.fail_over(2);
+        cluster.run(Duration::from_secs(1));
+        cluster.restart(2);
+        cluster.take_back(2);
+        (cluster.control.plans, cluster.control.coordinates) = (true, true);
+        let (began, mut longest) = (cluster.now(), Duration::ZERO);
+        while !cluster::planner::is_settled(&cluster.control.map)
+            || cluster.control.map.assignments.iter().all(|it| it.primary != Some(crate::harness::id(2)))
+        {
+            let before = cluster.now();
+            cluster.check(client, "FT.SEARCH i * LIMIT 0 0", "[(100)]");
+            longest = longest.max(cluster.now().since(before));
+            assert!(before.since(began) < Duration::from_secs(60), "it gets its partitions back");
+        }
+        assert!(longest < Duration::from_millis(25), "{longest:?}");
+    });
+}
+
+#[test]
+fn a_slow_aggregation_holds_up_neither_a_write_nor_a_search_that_sees_it() {
+    let (mut cluster, [slow, quick, _]) = with_index(1);
+    write_long_documents(&mut cluster, slow, 100);
+    let steps = " APPLY strlen(upper(@t)) AS x".repeat(100);
+    cluster.send(slow, &format!("FT.AGGREGATE i * LOAD 1 t{steps} GROUPBY 0 REDUCE COUNT 0 AS all"));
+    cluster.run(Duration::from_millis(5));
+    cluster.check(quick, "HINCRBY 1 n 1000", "(1001)");
+    cluster.check(quick, "FT.SEARCH i @n:[1001] NOCONTENT", r#"[(1) "1"]"#);
+    assert_eq!(cluster.reply(slow), None);
+    assert_eq!(text(&cluster.wait(slow)), r#"[(1) ["all" "100"]]"#);
+}
+
 #[test]
 fn info_counts_the_documents_of_all_nodes() {
     let (mut cluster, [client, ..]) = with_index(1);
