@@ -19,7 +19,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - toolchain: 1.95.0
+          - toolchain: 1.100.1
             options: --pinned
           - toolchain: stable
     runs-on: ubuntu-24.04
@@ -31,6 +31,9 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - name: Put conda on the path
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - run: sudo apt-get update -q && sudo apt-get install -q -y valgrind

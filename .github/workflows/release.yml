@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   CARGO_INCREMENTAL: 0
 
 defaults:
@@ -42,7 +42,7 @@ jobs:
     timeout-minutes: 300
     # The scenarios need root, Debian's packages, and network namespaces of their own.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
       volumes: ["/usr/share/miniconda:/usr/share/miniconda"]
     steps:
@@ -52,7 +52,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - name: Put conda on the path
         run: echo /usr/share/miniconda/condabin >> "$GITHUB_PATH"
       - name: Let root read the history, which has the previous release
@@ -67,7 +67,7 @@ jobs:
     timeout-minutes: 60
     # The packages need the glibc that they were built with, so they are built on Debian 12.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # buildah mounts file systems.
       options: --privileged
     steps:

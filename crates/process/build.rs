@@ -9,8 +9,7 @@ use std::error::Error;
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let include =
-        env::var_os("DEP_MIMALLOC_INCLUDE_DIR").ok_or("libmimalloc-sys does not name its sources")?;
+    let include = env::var_os("DEP_MIMALLOC_INCLUDE").ok_or("libmimalloc-sys does not name its sources")?;
     let include = PathBuf::from(include);
     cc::Build::new()
         .file("src/allocator.c")
@@ -19,6 +18,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .define("MI_MAX_ALIGN_SIZE", "8")
         // `src/huge_pages.rs` decides where huge pages pay.
         .define("MI_NO_THP", "1")
+        // Its default would purge only whole huge pages.
+        .define("MI_DEFAULT_ALLOW_THP", "1")
+        // Size classes up to `CLASSED_BYTES_MAX`.
+        .define("MI_ENABLE_LARGE_PAGES", "1")
+        // Sampling costs every slow allocation, and no directive turns it on.
+        .define("MI_PROFILE", "0")
+        .define("MI_NO_CXX_NEW_HANDLER", "1")
         .define("MI_DEBUG", "0")
         .define("MI_BUILD_RELEASE", None)
         .define("NDEBUG", None)

@@ -14,9 +14,10 @@ async function exercise(name, cluster, primaries) {
   await Promise.all(keys.map((key) => cluster.set(key, name)));
   const found = [];
   for (const send of primaries) {
-    let [cursor, page] = ["0", []];
+    let cursor = "0";
     do {
-      [cursor, page] = await send(["SCAN", cursor, "MATCH", "js:*"]);
+      const [next, page] = await send(["SCAN", cursor, "MATCH", "js:*"]);
+      cursor = next;
       found.push(...page);
     } while (cursor !== "0");
   }

@@ -36,8 +36,9 @@ mod voters;
 use crate::{Applied, ClusterMap, MapCommand, Member};
 use launch::{Launch, Running};
 use monitor::LeadershipCell;
-use openraft::error::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, RaftMetrics, ServerState, SnapshotPolicy};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, InitializeError, RaftError};
+use openraft::{ChangeMembers, ServerState, SnapshotPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::Ordering;
@@ -45,6 +46,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use stdx::NodeId;
 use tokio::sync::watch;
+use types::{Raft, RaftMetrics};
 
 pub use disk::{LogDisk, MemoryDisk};
 pub use first_election::{LATE_START_MAX, LOADING_MAX};
@@ -104,7 +106,7 @@ struct Arrivals {
     turn: tokio::sync::Mutex<()>,
 }
 
-type WriteError = RaftError<u64, ClientWriteError<u64, RaftNode>>;
+type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl RaftHandle {
     /// Starts this node's part: recovers the disk, then follows, or stands for election if it is a voter.
@@ -139,7 +141,7 @@ impl RaftHandle {
     pub async fn begin_anew(&self) -> Result<(), StartError> {
         let _changing = self.membership.write().await;
         let Running { raft, journal, .. } = self.now_running();
-        raft.shutdown().await.map_err(|error| StartError::Raft(error.to_string()))?;
+        raft.try_shutdown().await.map_err(|error| StartError::Raft(error.to_string()))?;
         journal.begin_anew().await.map_err(StartError::Disk)?;
         let next = (self.launch)().await?;
         *self.running.write().unwrap_or_else(PoisonError::into_inner) = next;
@@ -174,7 +176,7 @@ impl RaftHandle {
             Err(error) => return Err(StartError::Raft(error.to_string())),
         }
         let elected = self.raft().wait(Some(FIRST_ELECTION_MAX));
-        let leads = |metrics: &RaftMetrics<u64, RaftNode>| monitor::led_term(metrics).is_some();
+        let leads = |metrics: &RaftMetrics| monitor::led_term(metrics).is_some();
         elected
             .metrics(leads, "the creator leads")
             .await
@@ -203,7 +205,12 @@ impl RaftHandle {
         if self.leadership.has_resigned(self.term()) {
             return Err(ProposeError::NotLeader { leader: self.leader() });
         }
-        let written = self.bounded(self.raft().client_write(command)).await?;
+        let written = self
+            .bounded(|raft| {
+                let command = command.clone();
+                async move { raft.client_write(command).await }
+            })
+            .await?;
         Ok(written.data)
     }
 
@@ -234,7 +241,7 @@ impl RaftHandle {
     /// Resolves when this node next becomes the leader; never if the group stops first.
     pub async fn elected(&self) {
         let mut states = self.raft().server_metrics();
-        states.mark_unchanged();
+        drop(states.borrow_and_update());
         while states.changed().await.is_ok() {
             if states.borrow_and_update().state == openraft::ServerState::Leader {
                 return;
@@ -281,7 +288,7 @@ impl RaftHandle {
             last_log: metrics.last_log_index.unwrap_or(0),
             applied: metrics.last_applied.map_or(0, |log_id| log_id.index),
             voters: ids(&membership.voter_ids().collect()),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             fault: metrics.running_state.err().map(|fault| fault.to_string()),
         }
     }
@@ -302,18 +309,18 @@ impl RaftHandle {
         });
         chosen == voters
             && membership.get_joint_config().len() == 1
-            && membership.learner_ids().all(|id| map.member(NodeId(id)).is_some())
+            && membership.non_write_voter_ids().all(|id| map.member(NodeId(id)).is_some())
             && *metrics.membership_config.log_id() <= metrics.last_applied
     }
 
     /// Resolves with the reason once the group has stopped on this node, be it a failed disk or a shutdown.
     pub async fn stopped(&self) -> String {
         loop {
-            let watched = self.raft().metrics();
-            let reason = until_stopped(watched.clone()).await;
+            let watched = self.now_running();
+            let reason = until_stopped(&watched.raft).await;
             // Unless a new history begins.
             let _changing = self.membership.read().await;
-            if self.raft().metrics().same_channel(&watched) {
+            if Arc::ptr_eq(&self.now_running().journal, &watched.journal) {
                 return reason;
             }
         }
@@ -380,7 +387,7 @@ impl RaftHandle {
             return Ok(step);
         }
         let is_gone = |id: &u64| !map.members.contains_key(&NodeId(*id));
-        let gone: BTreeSet<u64> = membership.learner_ids().filter(is_gone).collect();
+        let gone: BTreeSet<u64> = membership.non_write_voter_ids().filter(is_gone).collect();
         if gone.is_empty() {
             return Ok(VoterStep::None);
         }
@@ -391,7 +398,7 @@ impl RaftHandle {
 
     /// Stops this node's part; what is on disk stays.
     pub async fn shutdown(&self) {
-        if let Err(error) = self.raft().shutdown().await {
+        if let Err(error) = self.raft().try_shutdown().await {
             tracing::warn!(%error, "the raft group did not stop cleanly");
         }
     }
@@ -431,7 +438,11 @@ impl RaftHandle {
 
     /// Changes the group; former voters go on as learners.
     async fn change(&self, change: ChangeMembers<u64, RaftNode>) -> Result<(), ProposeError> {
-        self.bounded(self.raft().change_membership(change, true)).await?;
+        self.bounded(|raft| {
+            let change = change.clone();
+            async move { raft.change_membership(change, true).await }
+        })
+        .await?;
         Ok(())
     }
 
@@ -442,7 +453,7 @@ impl RaftHandle {
         let (Running { raft, candidacy, .. }, leadership) = (self.now_running(), self.leadership.clone());
         let patience = self.config.election_max * RESIGNATION_TIMEOUTS;
         tokio::spawn(async move {
-            let replaced = |metrics: &RaftMetrics<u64, RaftNode>| monitor::led_term(metrics) != Some(term);
+            let replaced = |metrics: &RaftMetrics| monitor::led_term(metrics) != Some(term);
             let outcome = raft.wait(Some(patience)).metrics(replaced, "another leads").await;
             match outcome {
                 Ok(_) => {
@@ -458,16 +469,30 @@ impl RaftHandle {
         });
     }
 
-    fn leads(&self, metrics: &RaftMetrics<u64, RaftNode>) -> bool {
+    fn leads(&self, metrics: &RaftMetrics) -> bool {
         metrics.state == ServerState::Leader && !self.leadership.has_resigned(metrics.current_term)
     }
 
-    async fn bounded<R>(
-        &self,
-        write: impl Future<Output = Result<R, WriteError>>,
-    ) -> Result<R, ProposeError> {
-        match tokio::time::timeout(self.config.propose_timeout, write).await {
-            Err(_elapsed) => Err(ProposeError::Timeout),
+    async fn bounded<R, F>(&self, write: impl Fn(Raft) -> F) -> Result<R, ProposeError>
+    where
+        F: Future<Output = Result<R, WriteError>>,
+    {
+        // The library refuses a write while no quorum has answered lately, which is usual with distant nodes.
+        let patiently = async {
+            loop {
+                let written = write(self.raft()).await;
+                let refusal = written.as_ref().err().and_then(RaftError::forward_to_leader);
+                if refusal.is_none_or(|it| it.reason != ForwardReason::LeaseExpired) {
+                    return written;
+                }
+                // Not until the metrics change, since each refusal changes them.
+                tokio::time::sleep(self.config.heartbeat).await;
+            }
+        };
+        match tokio::time::timeout(self.config.propose_timeout, patiently).await {
+            Err(_) | Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) => {
+                Err(ProposeError::Timeout)
+            }
             Ok(Ok(written)) => Ok(written),
             Ok(Err(RaftError::Fatal(fatal))) => Err(ProposeError::Stopped(fatal.to_string())),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
@@ -476,11 +501,15 @@ impl RaftHandle {
             }
             Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
                 // Another change is uncommitted, or a node has just vanished: the next round retries.
-                if !matches!(error, ChangeMembershipError::InProgress(_)) {
+                if !matches!(
+                    error,
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)
+                ) {
                     tracing::warn!(%error, "membership change refused");
                 }
                 Err(ProposeError::Busy)
             }
+            Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) => Err(ProposeError::Busy),
         }
     }
 
@@ -488,13 +517,13 @@ impl RaftHandle {
         self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn raft(&self) -> openraft::Raft<TypeConfig> {
+    fn raft(&self) -> Raft {
         self.now_running().raft
     }
 
     /// A copy, so that the library's lock on its metrics is never held for long.
-    fn metrics(&self) -> RaftMetrics<u64, RaftNode> {
-        self.raft().metrics().borrow().clone()
+    fn metrics(&self) -> RaftMetrics {
+        self.raft().metrics().borrow_watched().clone()
     }
 
     fn voters(&self) -> BTreeSet<u64> {
@@ -508,7 +537,8 @@ impl std::fmt::Debug for RaftHandle {
     }
 }
 
-async fn until_stopped(mut metrics: watch::Receiver<RaftMetrics<u64, RaftNode>>) -> String {
+async fn until_stopped(raft: &Raft) -> String {
+    let mut metrics = raft.metrics();
     loop {
         if let Err(fault) = &metrics.borrow_and_update().running_state {
             return fault.to_string();
@@ -524,7 +554,7 @@ fn ids(set: &BTreeSet<u64>) -> Vec<NodeId> {
 }
 
 /// Nodes that have nearly all of the leader's log.
-fn caught_up(metrics: &RaftMetrics<u64, RaftNode>) -> BTreeSet<u64> {
+fn caught_up(metrics: &RaftMetrics) -> BTreeSet<u64> {
     let last = metrics.last_log_index.unwrap_or(0);
     let is_near = |matched: u64| matched + CAUGHT_UP_ENTRIES >= last;
     let progress = metrics.replication.iter().flatten();
@@ -549,6 +579,8 @@ fn library_config(config: &RaftConfig) -> Result<openraft::Config, StartError> {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_entries),
         max_in_snapshot_log_to_keep: ENTRIES_KEPT.min(config.snapshot_entries),
         replication_lag_threshold: config.snapshot_entries.saturating_mul(2),
+        // A follower's log gets shorter when its directory is put back from a copy.
+        allow_log_reversion: Some(true),
         ..openraft::Config::default()
     }
     .validate()

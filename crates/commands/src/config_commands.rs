@@ -112,7 +112,7 @@ fn set(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     }
     let mut seen = BTreeSet::new();
     let mut pairs = Vec::with_capacity(args.len() / 2 - 1);
-    for pair in args.tail(2).chunks_exact(2) {
+    for pair in args.tail(2).as_chunks::<2>().0 {
         let name = String::from_utf8_lossy(pair[0]).to_ascii_lowercase();
         if !seen.insert(name.clone()) {
             let written = String::from_utf8_lossy(pair[0]);

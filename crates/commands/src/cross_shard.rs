@@ -130,7 +130,8 @@ pub fn share<'a>(
 ) -> Option<Share<'a>> {
     let CrossShard::CopiesKeepingTtl(_) = command.cross_shard else { return None };
     let (pairs, options) = args.tail(2).split_at_checked(2 * command.key_positions(args).count())?;
-    let pairs = pairs.chunks_exact(2).filter(|pair| is_wanted(pair[0])).flatten().copied().collect();
+    let pairs =
+        pairs.as_chunks::<2>().0.iter().filter(|pair| is_wanted(pair[0])).flatten().copied().collect();
     Some(Share { pairs, options })
 }
 

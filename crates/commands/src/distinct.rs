@@ -7,8 +7,8 @@ use stdx::hash::BytesSet;
 const COMPARED_MAX: usize = 16;
 
 /// The first occurrence of each argument, in order.
-pub(crate) fn distinct<'a>(argv: impl Iterator<Item = &'a [u8]>) -> SmallVec<[&'a [u8]; 4]> {
-    let mut first: SmallVec<[&[u8]; 4]> = SmallVec::new();
+pub(crate) fn distinct<'a>(argv: impl Iterator<Item = &'a [u8]>) -> SmallVec<&'a [u8], 4> {
+    let mut first: SmallVec<&[u8], 4> = SmallVec::new();
     let mut seen: Option<BytesSet<&[u8]>> = None;
     for arg in argv {
         let is_new = if first.len() < COMPARED_MAX {

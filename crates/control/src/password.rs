@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) async fn run(core: Arc<Core>) {
     let mut wanted = None;
     let mut answered = BTreeSet::new();
-    for round in 0usize.. {
+    for round in 0..usize::MAX {
         sleep(core.until_next(PERIOD)).await;
         let unknown = core.plane.unknown_password();
         if unknown != wanted {

@@ -87,7 +87,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration, budget: Arc<At
         for (due, bytes) in in_flight {
             thread::sleep(due.saturating_duration_since(Instant::now()));
             let spend = |left: u64| (left > 0).then(|| left.saturating_sub(bytes.len() as u64));
-            while budget.fetch_update(Ordering::AcqRel, Ordering::Acquire, spend).is_err() {
+            while budget.try_update(Ordering::AcqRel, Ordering::Acquire, spend).is_err() {
                 thread::sleep(STALL_PERIOD);
             }
             to.write_all(&bytes)?;

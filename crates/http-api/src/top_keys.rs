@@ -41,7 +41,9 @@ pub(crate) async fn top(Call { server, user, activity, request, .. }: Call<'_>, 
         return Err(Failure::from_reply(super::backend::Reply::parse(&reply)));
     };
     let keys: Vec<serde_json::Value> = pairs
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| {
             let key = String::from_utf8_lossy(pair[0].as_bytes().unwrap_or_default());
             json!({name: key, number: pair[1].as_integer()})

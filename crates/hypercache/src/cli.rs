@@ -24,7 +24,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 pub use self::secrets::hide_secrets;
 use crate::{daemon, server};
 use config::{Config, DIRECTIVES, Directive, Kind, Mistake};
-use process::console::{complain, print};
+use process::console::{complain, inform, print};
 use process::usage::Allocator;
 use tools::{backup, demo, import, load};
 
@@ -280,7 +280,7 @@ fn run_bench(matches: &ArgMatches) -> ExitCode {
     match load::command::run(matches) {
         Ok((report, true)) => print(&report),
         Ok((report, false)) => {
-            print(&report);
+            inform(&report);
             fail(&"the server answered with errors")
         }
         Err(error) => fail(&error),
@@ -292,7 +292,7 @@ fn report(outcome: Result<(String, bool), import::command::Failure>) -> ExitCode
     match outcome {
         Ok((report, true)) => print(&report),
         Ok((report, false)) => {
-            print(&report);
+            inform(&report);
             ExitCode::FAILURE
         }
         Err(import::command::Failure::Usage(mistake)) => {

@@ -480,7 +480,7 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::new();
+        let mut ids: SmallVec<PartitionId, 2> = SmallVec::new();
         // Most transactions hold one partition, and all their keys are there.
         if reached.holds_several() {
             let keys = command.key_positions(args).filter_map(|index| args.get(index));
@@ -578,7 +578,7 @@ fn place<'k>(
     routes: &[Route],
     locations: &[KeyLocation],
     keys: impl Iterator<Item = &'k [u8]>,
-) -> SmallVec<[Placed<'k>; 4]> {
+) -> SmallVec<Placed<'k>, 4> {
     let place = |(key, location): (&'k [u8], &KeyLocation)| {
         let access = routes.binary_search_by_key(&location.partition, |route| route.partition).ok()?;
         Some(Placed { key, locator: location.locator, access })

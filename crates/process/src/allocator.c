@@ -12,7 +12,7 @@ static inline mi_block_t* prefetched(mi_block_t* block) {
   __builtin_prefetch(block, 1);
   return block;
 }
-#define mi_block_next(page, block) prefetched(mi_block_next(page, block))
+#define mi_block_decode(page, block, link, valid) prefetched(mi_block_decode(page, block, link, valid))
 
 #include "static.c"
 
@@ -21,7 +21,7 @@ static inline mi_block_t* prefetched(mi_block_t* block) {
 bool hypercache_is_in_sparse_page(const void* address) {
   const mi_page_t* page = _mi_safe_ptr_page(address);
   if (page == NULL) return true;
-  const size_t used = __atomic_load_n(&page->used, __ATOMIC_RELAXED);
+  const size_t used = mi_page_used(page);
   const size_t capacity = __atomic_load_n(&page->capacity, __ATOMIC_RELAXED);
   if (used * 8 >= capacity * 7) return false;
   return mi_page_thread_id(page) != _mi_thread_id() || page->prev != NULL;

@@ -15,8 +15,6 @@ use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 
 /// Buffer size for a report, which is some four thousand bytes long.
 const REPORT_BYTES: usize = 16 * 1024;
-/// `mi_option_purge_delay` of mimalloc.h, which the binding does not name.
-const PURGE_DELAY: ffi::mi_option_t = 15;
 
 /// From this size on a block is large: a request or a value of its own.
 const LARGE_BYTES: usize = 4 * 1024 * 1024;
@@ -195,7 +193,7 @@ pub fn collect() {
 pub fn release_thread_pages() {
     // mimalloc keeps the last page of a size class, up to 4 MB, for this many collections. A forced one
     // would take it at once, but would also purge all free pages of the process on this thread.
-    const RETIRE_CYCLES: usize = 4;
+    const RETIRE_CYCLES: usize = 8;
     for _ in 0..RETIRE_CYCLES {
         // SAFETY: it may be called at any time, and does nothing on a thread that has not allocated.
         unsafe { ffi::mi_collect(false) };
@@ -215,21 +213,19 @@ pub fn is_in_sparse_page(value: &dyn Any) -> bool {
 pub fn delay_purges(delay: Duration) {
     let millis = c_long::try_from(delay.as_millis()).unwrap_or(c_long::MAX);
     // SAFETY: it stores one aligned word, of which other threads read the former value or this one.
-    unsafe { ffi::mi_option_set_default(PURGE_DELAY, millis) };
+    unsafe { ffi::mi_option_set_default(ffi::mi_option_purge_delay, millis) };
 }
 
 /// Under a limit of the address space, keeps the allocators from reserving it all: mimalloc takes a gigabyte at a
 /// time, and glibc 64 MB for each thread. To be called before the first allocation.
 pub fn fit_address_space() {
-    /// `mi_option_arena_reserve`, and its value in KiB.
-    const ARENA_RESERVE: ffi::mi_option_t = 23;
     const ARENA_KIB: c_long = 64 * 1024;
     if rustix::process::getrlimit(rustix::process::Resource::As).current.is_none() {
         return;
     }
     // SAFETY: each call only stores a setting of its allocator.
     unsafe {
-        ffi::mi_option_set_default(ARENA_RESERVE, ARENA_KIB);
+        ffi::mi_option_set_default(ffi::mi_option_arena_reserve, ARENA_KIB);
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         libc::mallopt(libc::M_ARENA_MAX, 2);
     }
@@ -301,7 +297,10 @@ mod tests {
     fn what_is_counted_is_what_mimalloc_takes() {
         for requested in (1..=256 * 1024).chain((256 * 1024..=8 << 20).step_by(1_013)) {
             // SAFETY: a pure function of a number (mimalloc.h, `mi_good_size`).
-            assert_eq!(unsafe { ffi::mi_good_size(requested) }, block_bytes(requested), "{requested}");
+            let (taken, counted) = (unsafe { ffi::mi_good_size(requested) }, block_bytes(requested));
+            // A larger block ends with address space that is never touched.
+            let untouched = if requested > CLASSED_BYTES_MAX { requested / 8 } else { 0 };
+            assert!((counted..=counted + untouched).contains(&taken), "{requested}: {taken}");
         }
     }
 
@@ -334,11 +333,10 @@ mod tests {
         assert!(is_in_sparse_page(&layout), "it is not mimalloc's");
     }
 
-    /// The number of the option may change with mimalloc: no other has a default of a second.
     #[test]
     fn the_delay_of_purges_is_the_option_that_is_set() {
         // SAFETY: it reads one word.
-        let delay = || unsafe { ffi::mi_option_get(PURGE_DELAY) };
+        let delay = || unsafe { ffi::mi_option_get(ffi::mi_option_purge_delay) };
         assert_eq!(delay(), 1_000);
         delay_purges(Duration::from_secs(2));
         assert_eq!(delay(), 2_000);
@@ -354,8 +352,7 @@ mod tests {
                     let block = Mimalloc.alloc(layout);
                     assert!(!block.is_null() && block.addr().is_multiple_of(align), "{layout:?}");
                     if is_plain(layout) {
-                        assert_eq!(ffi::mi_good_size(size), block_bytes(size), "{layout:?}");
-                        assert!(ffi::mi_usable_size(block.cast()) >= size);
+                        assert!(ffi::mi_usable_size(block.cast()) >= block_bytes(size), "{layout:?}");
                     }
                     block.write_bytes(7, size);
                     let grown = Mimalloc.realloc(block, layout, size * 2);

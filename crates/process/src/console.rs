@@ -19,3 +19,8 @@ pub fn print(text: &str) -> ExitCode {
         _ => ExitCode::SUCCESS,
     }
 }
+
+/// Like [`print`], for text on which the exit code does not depend.
+pub fn inform(text: &str) {
+    let _ = print(text);
+}

@@ -12,7 +12,7 @@ use crate::limits::{ARGUMENTS_INLINE, ARGUMENTS_KEPT_MAX, INLINE_BYTES_KEPT_MAX}
 /// its bytes when the arguments are read.
 #[derive(Debug, Default)]
 pub struct Args {
-    spans: SmallVec<[Span; ARGUMENTS_INLINE]>,
+    spans: SmallVec<Span, ARGUMENTS_INLINE>,
     unescaped: Vec<u8>,
     /// The spans point into `unescaped` rather than into the parsed buffer.
     is_unescaped: bool,
@@ -80,7 +80,7 @@ impl Args {
 
     /// Replaces the content of `out` by all arguments of the command that was parsed from `buf`.
     #[inline]
-    pub fn fill<'a>(&'a self, buf: &'a [u8], out: &mut SmallVec<[&'a [u8]; ARGUMENTS_INLINE]>) {
+    pub fn fill<'a>(&'a self, buf: &'a [u8], out: &mut SmallVec<&'a [u8], ARGUMENTS_INLINE>) {
         let source = self.source(buf);
         out.clear();
         out.extend(self.spans.iter().map_while(|span| span.of(source)));
@@ -115,7 +115,7 @@ impl Args {
     /// Appends ranges of the parsed buffer.
     #[inline]
     pub(crate) fn extend(&mut self, spans: &[Span]) {
-        self.spans.extend_from_slice(spans);
+        self.spans.extend_from_slice_copy(spans);
     }
 
     /// Makes the ranges that follow refer to the returned buffer.

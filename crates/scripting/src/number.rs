@@ -20,7 +20,7 @@ pub(crate) fn format_g(value: f64, precision: usize, out: &mut Vec<u8>) {
         scientific = format!("{value:.*e}", precision - 1);
     }
     let exponent = scientific.split_once('e').map_or(0, |(_, exponent)| exponent.parse().unwrap_or(0));
-    let digits: SmallVec<[u8; 20]> = digits_of(&scientific).collect();
+    let digits: SmallVec<u8, 20> = digits_of(&scientific).collect();
     let kept = digits.iter().rposition(|digit| *digit != b'0').map_or(1, |last| last + 1);
     let digits = digits.get(..kept).unwrap_or_default();
     if value.is_sign_negative() {

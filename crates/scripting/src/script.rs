@@ -13,7 +13,7 @@ const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 pub fn sha1_hex(body: &[u8]) -> Sha {
     let digest = Sha1::digest(body);
     let mut text = [0; 40];
-    for (pair, byte) in text.chunks_exact_mut(2).zip(digest) {
+    for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(digest) {
         pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
         pair[1] = HEX_DIGITS[usize::from(byte & 15)];
     }

@@ -43,7 +43,7 @@ impl Words {
         });
     }
 
-    pub(crate) fn slices(&self) -> SmallVec<[&[u8]; WORDS_INLINE]> {
+    pub(crate) fn slices(&self) -> SmallVec<&[u8], WORDS_INLINE> {
         let mut start = 0;
         self.ends
             .iter()

@@ -149,7 +149,10 @@ impl Share<'_> {
         for segment in self.snapshot.by_size() {
             let Some(mut scan) = compiler.scan(segment, pace).await? else { continue };
             let (keys, passed) = (&scan.segment().keys, collector.passed);
-            scan.next = context.after.as_ref().map_or(0, |after| keys.partition_point(0, |it| it <= after));
+            scan.next = context
+                .after
+                .as_ref()
+                .map_or(0, |after| keys.partition_point(0, |it| it <= after.as_slice()));
             let last = if stops { collector.last_key(pace).await } else { None };
             let end = last.map_or(keys.len(), |last| keys.partition_point(0, |it| Some(it) <= last.text()));
             let mut known = collector.known_groups(scan.segment());

@@ -268,7 +268,7 @@ mod tests {
             world.until(cluster::raft::LATE_START_MAX * 2 / 5, |_| false);
             world.repair_all();
             world.isolate(holder);
-            world.until(cluster::raft::LATE_START_MAX / 2, |_| false);
+            world.until(cluster::raft::LATE_START_MAX * 9 / 10, |_| false);
             world.repair_all();
 
             assert!(world.until(PATIENCE, |it| it.invariants.newest.is_alive(crashed_id)));

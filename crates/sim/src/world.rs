@@ -80,6 +80,8 @@ pub(crate) enum Event {
     MultiKeyClient(usize),
     /// A publisher does the same.
     Publisher(usize),
+    /// A node is amid a publisher's transaction, and dies if that fault is still waiting.
+    KillShort(usize),
     /// Something breaks, or is repaired.
     Fault,
     /// The standby runs, and bytes move to it and into backups.
@@ -211,6 +213,7 @@ impl World {
             Event::Burst { repeats } => self.burst(repeats),
             Event::MultiKeyClient(number) => self.multi_key_client(number),
             Event::Publisher(number) => self.publish(number),
+            Event::KillShort(node) => self.kill_if_next(node),
             Event::Fault => self.fault(),
             Event::Followers => self.step_followers(),
         }

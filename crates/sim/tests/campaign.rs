@@ -38,7 +38,7 @@ fn no_write_is_lost_and_no_read_is_stale() {
 #[test]
 fn subscribers_get_messages_once_and_in_order() {
     // At a distance, more faults strike between a transaction's prepare and its messages.
-    let distance = std::time::Duration::from_millis(2);
+    let distance = std::time::Duration::from_millis(5);
     let setup = |seed| Setup { has_subscribers: true, distance, ..Setup::of_seed(seed, NODES) };
     let mut messages = 0;
     for seed in 0..SEEDS / 2 {
@@ -49,9 +49,9 @@ fn subscribers_get_messages_once_and_in_order() {
     assert!(messages > 10 * SEEDS, "{messages} messages");
     // Messages that participants leave out are lost, or come late from a coordinator that was cut off.
     let is_of_messages = |it: &Anomaly| matches!(it, Anomaly::LostMessage | Anomaly::WrongMessage);
-    for name in ["recover-without-messages", "show-messages-again"] {
-        let finds =
-            |seed| run_with(setup(seed), Some(&Bug { name, what: "" })).anomalies.iter().any(is_of_messages);
+    for (name, faults) in [("recover-without-messages", "coordinators"), ("show-messages-again", "network")] {
+        let report = |seed| run_with(Setup { faults, ..setup(seed) }, Some(&Bug { name, what: "" }));
+        let finds = |seed| report(seed).anomalies.iter().any(is_of_messages);
         assert!((0..300).any(finds), "{name}");
     }
 }

@@ -71,7 +71,7 @@ impl Manual {
     #[inline(never)]
     fn mono(&self) -> Mono {
         let counted =
-            self.readings_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            self.readings_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if counted == Ok(1) {
             self.advance(self.jump_ns.load(Ordering::Relaxed));
         }

@@ -196,7 +196,9 @@ fn read(path: &Path) -> Vec<Request> {
         u32::from_le_bytes(*record[at..].first_chunk().expect("records are of 20 bytes"))
     };
     bytes
-        .chunks_exact(20)
+        .as_chunks::<20>()
+        .0
+        .iter()
         .map(|record| Request {
             time_seconds: word(record, 0),
             key: u64::from(word(record, 4)) | u64::from(word(record, 8)) << 32,

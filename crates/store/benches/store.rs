@@ -71,7 +71,7 @@ fn ask_ahead(partitions: &[Partition], batch: &[Key]) -> Vec<Locator> {
 
 /// One batch after the other, from `keys` and round again.
 fn batches<'a>(keys: &'a [Key]) -> impl FnMut() -> &'a [Key] {
-    let mut batches = keys.chunks_exact(BATCH).cycle();
+    let mut batches = keys.as_chunks::<BATCH>().0.iter().cycle();
     move || batches.next().expect("there are many")
 }
 

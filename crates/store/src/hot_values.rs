@@ -26,7 +26,7 @@ pub(crate) struct HotValues {
     store: Arc<StoreCompressor>,
     partition: PartitionId,
     /// A power of two.
-    counters: SmallVec<[Cell<u16>; COUNTERS_MIN]>,
+    counters: SmallVec<Cell<u16>, COUNTERS_MIN>,
     plain: Option<Box<PlainValues>>,
 }
 
@@ -40,7 +40,7 @@ struct PlainValues {
 
 impl HotValues {
     pub(crate) fn new(store: &Arc<StoreCompressor>, partition: PartitionId) -> HotValues {
-        let counters = SmallVec::from_buf(Default::default());
+        let counters = SmallVec::inline([const { Cell::new(0) }; COUNTERS_MIN]);
         HotValues { store: Arc::clone(store), partition, counters, plain: None }
     }
 

@@ -193,7 +193,9 @@ pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
 pub(crate) fn setup(root: &Path) -> Result<()> {
     let mut summary = Summary::default();
     install(root, true, &mut summary);
-    summary.step("tools of the adapters", || tools::node_checkers(root).and(tools::adapter_python(root)));
+    summary.step("tools of the adapters", || {
+        tools::eslint(root).and(tools::typescript(root)).and(tools::adapter_python(root))
+    });
     summary.step("cargo-deny", || tools::cargo_deny(root));
     summary.finish()
 }

@@ -27,17 +27,17 @@ pub(crate) const REFERENCES: [&str; 3] = ["Redis", "Valkey", "Schemathesis"];
 
 /// By the names that the scenarios know them by.
 const FRAMEWORKS: &[(&str, Source)] = &[
-    ("BullMQ", Source::Node(&["bullmq@6.7.12"])),
+    ("BullMQ", Source::Node(&["bullmq@6.9.14"])),
     ("Celery", Source::Python(&["celery[redis]==5.7.0"])),
     ("Dramatiq", Source::Python(&["dramatiq==2.2.1"])),
-    ("rate-limiter-flexible", Source::Node(&["rate-limiter-flexible@11.7.1"])),
-    ("valkey-glide", Source::Python(&["valkey-glide-sync==2.6.0"])),
+    ("rate-limiter-flexible", Source::Node(&["rate-limiter-flexible@11.10.0"])),
+    ("valkey-glide", Source::Python(&["valkey-glide-sync==2.7.0"])),
     ("RQ", Source::Python(&["rq==3.1.0"])),
     ("django-redis", Source::Python(&["django==5.2.20", "django-redis==7.0.0"])),
     ("Flask-Caching", Source::Python(&["flask==3.1.3", "flask-caching==2.5.1"])),
     (
         "connect-redis",
-        Source::Node(&["connect-redis@9.0.0", "express-session@1.19.0", "express@5.3.0", "redis@6.4.0"]),
+        Source::Node(&["connect-redis@11.0.0", "express-session@1.19.0", "express@5.3.0", "redis@6.4.0"]),
     ),
     ("Sidekiq", Source::Debian("/usr/bin/sidekiq", "ruby-sidekiq")),
     ("redis_exporter", Source::Debian("/usr/bin/prometheus-redis-exporter", "prometheus-redis-exporter")),

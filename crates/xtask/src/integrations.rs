@@ -103,12 +103,13 @@ fn nextjs_sources(root: &Path) -> Result<TempDir> {
     for name in ["package.json", "tsconfig.json", "README.md", "src"] {
         copy_tree(&root.join(NEXTJS).join(name), &dir.join(name))?;
     }
-    at(dir, std::os::unix::fs::symlink(tools::node_checkers(root)?, dir.join("node_modules")))?;
+    at(dir, std::os::unix::fs::symlink(tools::typescript(root)?, dir.join("node_modules")))?;
     Ok(temporary)
 }
 
 fn run_node_tool(root: &Path, dir: &Path, name: &str, arguments: &[&str]) -> Result<()> {
-    run(dir, &text(&tools::node_checkers(root)?.join(".bin").join(name)), arguments)
+    let modules = if name == "eslint" { tools::eslint(root)? } else { tools::typescript(root)? };
+    run(dir, &text(&modules.join(".bin").join(name)), arguments)
 }
 
 /// Runs the program that is added as arguments while a cluster of `server` is up.

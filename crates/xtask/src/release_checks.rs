@@ -14,8 +14,6 @@ const CHECKS: &[(&str, Check)] =
     &[("workflow", workflow), ("macos", macos), ("install", install), ("package", package)];
 
 const MACOS_TARGET: &str = "aarch64-apple-darwin";
-/// A compiler and a standard library must be of one version.
-const MACOS_RUST: &[&str] = &["rust=1.96.0", "rust-std-aarch64-apple-darwin=1.96.0"];
 /// A C compiler that comes with the headers of macOS.
 const ZIG: &[&str] = &["ziglang==0.14.1"];
 /// zig lacks two headers of Apple's SDK. These declare what mimalloc uses of them.
@@ -46,7 +44,7 @@ fn workflow(root: &Path) -> Result<()> {
 
 /// Type-checks the server for macOS and compiles its C parts. Linking would take Apple's SDK.
 fn macos(root: &Path) -> Result<()> {
-    let rust = from_conda(root, "macos-rust", MACOS_RUST)?.join("bin");
+    run(root, "rustup", &["target", "add", MACOS_TARGET])?;
     let zig = from_pypi(root, "zig", "compiler", ZIG)?;
     // zig does not know LLVM's name of the target, which the crate `cc` passes; the last one counts.
     let script = "#!/bin/sh\nexec \"${0%/*}/bin/python\" -m ziglang cc \"$@\" -I\"${0%/*}/sdk\" -target aarch64-macos\n";
@@ -57,8 +55,8 @@ fn macos(root: &Path) -> Result<()> {
     run(&zig, "chmod", &["+x", "macos-cc"])?;
     let temporary = temp_dir("macos")?;
     let outside = temporary.path();
-    let mut cargo = plain_cargo(&text(&rust.join("cargo")), outside, &root.join("target/macos"));
-    cargo.env("RUSTC", rust.join("rustc")).env("RUSTFLAGS", "-D warnings");
+    let mut cargo = plain_cargo(&cargo_program(), outside, &root.join("target/macos"));
+    cargo.env("RUSTFLAGS", "-D warnings");
     cargo
         .env(format!("CC_{MACOS_TARGET}"), zig.join("macos-cc"))
         .env("ZIG_GLOBAL_CACHE_DIR", zig.join("cache"));

@@ -19,6 +19,9 @@ const CHEAP_PROFILE: &[&str] = &[
     "--config=profile.release.debug=false",
 ];
 
+/// A newer compiler has lints that the release could not know.
+const NO_LINTS: &str = "--config=build.rustflags=['--cap-lints=allow']";
+
 /// Builds `.tools/released/hypercache` unless it exists. A missing git or commit is recorded instead.
 pub(crate) fn install(root: &Path) -> Result<()> {
     install_as(root, "released", CHEAP_PROFILE)
@@ -48,7 +51,8 @@ fn install_as(root: &Path, name: &str, profile: &[&str]) -> Result<()> {
     run(root, "git", &["archive", "--output", &archive, COMMIT])?;
     run(&source, "tar", &["--extract", "--no-same-owner", "--file", &archive])?;
     // In a shared target directory cargo would take the current crates, which are newer, for builds of these.
-    let build = Build::run(&source, &[profile, &["--target-dir", "target", "-p", "hypercache"]].concat())?;
+    let build =
+        Build::run(&source, &[profile, &["--target-dir", "target", "-p", "hypercache", NO_LINTS]].concat())?;
     fs::rename(build.program("hypercache")?, &server).map_err(failed)?;
     fs::remove_dir_all(&source).map_err(failed)?;
     stamp.write()?;

@@ -8,14 +8,14 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const CARGO_DENY_VERSION: &str = "0.20.2";
+const CARGO_DENY_VERSION: &str = "0.22.3";
 
 /// With the libraries that generate its requests, so that a seed keeps its meaning.
 const SCHEMATHESIS_PACKAGES: &[&str] =
     &["schemathesis==4.32.5", "hypothesis==6.179.0", "jsonschema-rs==0.60.3"];
 
 /// The nightly toolchain that Miri comes from, pinned: it is not in every one of them.
-pub(crate) const MIRI_TOOLCHAIN: &str = "nightly-2026-05-20";
+pub(crate) const MIRI_TOOLCHAIN: &str = "nightly-2026-11-13";
 
 /// Programs that the scenarios of `test --full` call, with the Debian package each comes from.
 const SYSTEM_PROGRAMS: &[(&str, &str)] = &[
@@ -50,28 +50,28 @@ pub(crate) const HELM: CondaServer = CondaServer { dir: "helm", package: "kubern
 pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "docker-compose=5.5.1" };
 
 /// Client libraries of other languages, pinned: a new release must not break an old commit.
-const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
+const PYTHON_PACKAGES: &[&str] = &["redis==8.2.1"];
 const RUFF_PACKAGES: &[&str] = &["ruff==0.17.8"];
-const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
+const NODE_PACKAGES: &[&str] = &["ioredis@6.2.0", "puppeteer-core@26.3.0"];
 
 /// The client under the Next.js adapter.
 pub(crate) const NODE_REDIS: &str = "@redis/client@6.4.0";
-const NODE_TYPES: &str = "@types/node@20.19.43";
+const NODE_TYPES: &str = "@types/node@26.6.13";
 /// What the Next.js adapter is tested in.
 pub(crate) const NEXT_PACKAGES: &[&str] = &["next@16.5.3", "react@19.3.1", "react-dom@19.3.1", NODE_TYPES];
-/// eslint and tsc, with the types that they read.
-const NODE_CHECKERS: &[&str] = &[
-    "eslint@9.39.1",
-    "@eslint/js@9.39.1",
-    "globals@16.5.0",
+/// typescript-eslint needs the compiler as a library, which TypeScript 7 does not offer.
+const ESLINT: &[&str] = &[
+    "eslint@10.17.0",
+    "@eslint/js@10.0.1",
+    "globals@17.16.0",
     "typescript@6.0.3",
-    "typescript-eslint@8.77.0",
-    NODE_TYPES,
-    NODE_REDIS,
+    "typescript-eslint@8.80.0",
 ];
+/// tsc, with the types that it reads.
+const TYPESCRIPT: &[&str] = &["typescript@7.1.2", NODE_TYPES, NODE_REDIS];
 /// What builds, checks and runs the Python adapter.
 const PYTHON_ADAPTER_PACKAGES: &[&str] = &[
-    "redis==8.1.0",
+    "redis==8.2.1",
     "django==5.2.20",
     "flit_core==4.2.0",
     "mypy==2.5.0",
@@ -208,7 +208,7 @@ pub(crate) fn install_search_libraries(root: &Path) -> Result<()> {
         "langgraph==1.3.6",
         "langgraph-checkpoint-redis==0.5.2",
         "redis-om==1.2.0",
-        "litellm==1.115.1",
+        "litellm==1.116.0",
         "redis==8.2.1",
         "tantivy==0.27.0",
     ];
@@ -228,7 +228,7 @@ pub(crate) fn install_search_suites(root: &Path) -> Result<()> {
         "sql-redis==0.7.1",
         "nltk==3.10.4",
         "fastmcp==3.3.1",
-        "pydantic-settings==2.17.0",
+        "pydantic-settings==2.17.1",
         "email-validator==2.4.0",
     ];
     let dir = from_conda(root, "search-suites", MODELS)?;
@@ -271,10 +271,16 @@ pub(crate) fn install_node_packages(root: &Path) -> Result<()> {
     from_npm(root, "node", NODE_PACKAGES)
 }
 
-/// Installs eslint and tsc, and gives their `node_modules`.
-pub(crate) fn node_checkers(root: &Path) -> Result<PathBuf> {
-    from_npm(root, "eslint", NODE_CHECKERS)?;
+/// Installs eslint, and gives its `node_modules`.
+pub(crate) fn eslint(root: &Path) -> Result<PathBuf> {
+    from_npm(root, "eslint", ESLINT)?;
     Ok(tools_dir(root).join("eslint/node_modules"))
+}
+
+/// Likewise tsc.
+pub(crate) fn typescript(root: &Path) -> Result<PathBuf> {
+    from_npm(root, "typescript", TYPESCRIPT)?;
+    Ok(tools_dir(root).join("typescript/node_modules"))
 }
 
 /// Installs Django and mypy, and gives the path of their Python.

@@ -9,7 +9,7 @@ use std::path::Path;
 /// By which the scenarios find out that one is missing.
 pub(crate) const NAMES: [&str; 2] = ["Upstash", "Chromium"];
 
-const NODE_SDKS: &[&str] = &["@upstash/redis@1.41.1", "@upstash/ratelimit@2.2.3"];
+const NODE_SDKS: &[&str] = &["@upstash/redis@1.41.1", "@upstash/ratelimit@2.2.4"];
 const PYTHON_SDKS: &[&str] = &["upstash-redis==1.8.0", "upstash-ratelimit==1.2.0"];
 
 /// Installs both, or records why it cannot.

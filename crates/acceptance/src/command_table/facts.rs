@@ -35,7 +35,7 @@ pub(super) fn rows(link: &mut Link) -> Result<BTreeMap<String, Row>> {
 
 /// The value of a name in a map.
 fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
-    map.elements()?.chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes()))?.last()
+    map.elements()?.as_chunks::<2>().0.iter().find(|pair| pair[0].bytes() == Some(name.as_bytes()))?.last()
 }
 
 /// The text of a name in a map.
@@ -44,7 +44,7 @@ pub(super) fn text(map: &Value, name: &str) -> Option<String> {
 }
 
 fn read_docs(docs: &Value, rows: &mut BTreeMap<String, Row>) -> Option<()> {
-    for pair in docs.elements()?.chunks_exact(2) {
+    for pair in docs.elements()?.as_chunks::<2>().0 {
         let (row, doc) = (rows.get_mut(&*String::from_utf8_lossy(pair[0].bytes()?))?, &pair[1]);
         (row.group, row.since, row.tokens) = (text(doc, "group")?, text(doc, "since")?, tokens(doc));
         if let Some(subcommands) = field(doc, "subcommands") {

@@ -12,14 +12,13 @@
 
 use super::disk::LogDisk;
 use super::machine::State;
-use super::types::{RaftNode, StartError, TypeConfig};
+use super::types::{
+    Entry, LeaderId, LogId, RaftNode, SnapshotMeta, StartError, StoredMembership, TypeConfig, Vote,
+};
 use crate::map::LEAP;
 use crate::{ClusterMap, FeatureLevel, MapCommand};
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, Membership, OptionalSend, RaftLogReader, SnapshotMeta,
-    StorageError, StorageIOError, StoredMembership, Vote,
-};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{EntryPayload, Membership, OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -40,7 +39,7 @@ const SENT_BYTES_MAX: usize = 256 * 1024;
 /// A snapshot as it is kept: the map after `meta.last_log_id`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StoredSnapshot {
-    pub(super) meta: SnapshotMeta<u64, RaftNode>,
+    pub(super) meta: SnapshotMeta,
     pub(super) map: ClusterMap,
 }
 
@@ -51,15 +50,15 @@ pub(super) enum Record {
     /// Whose log this is: always the first.
     Node(u64),
     /// The vote.
-    Vote(Vote<u64>),
+    Vote(Vote),
     /// A log entry, following the one before it.
-    Entry(Entry<TypeConfig>),
+    Entry(Entry),
     /// Entries from this index on are void.
     Truncate(u64),
     /// Entries up to this one are dropped, being part of a snapshot.
-    Purge(LogId<u64>),
+    Purge(LogId),
     /// Everything up to this entry is committed.
-    Committed(LogId<u64>),
+    Committed(LogId),
     /// A snapshot; replaces the one before it, unless that is newer.
     Snapshot(Box<StoredSnapshot>),
     /// Only a release that supports this level may open the log. The first release stops at it as an unknown
@@ -71,15 +70,15 @@ pub(super) enum Record {
 #[derive(Default)]
 struct Mirror {
     node: Option<u64>,
-    vote: Option<Vote<u64>>,
+    vote: Option<Vote>,
     /// Boxed, since the nodes of the tree stay half empty.
-    entries: BTreeMap<u64, Box<Entry<TypeConfig>>>,
-    purged: Option<LogId<u64>>,
-    committed: Option<LogId<u64>>,
+    entries: BTreeMap<u64, Box<Entry>>,
+    purged: Option<LogId>,
+    committed: Option<LogId>,
     snapshot: Option<StoredSnapshot>,
     required: FeatureLevel,
     /// Committed index that is not on disk yet.
-    committed_unwritten: Option<LogId<u64>>,
+    committed_unwritten: Option<LogId>,
     /// Bytes on disk after the last compaction, and appended since.
     compacted: usize,
     appended: usize,
@@ -133,7 +132,7 @@ impl Mirror {
     }
 
     /// The last entry that the snapshot covers.
-    fn snapshot_end(&self) -> Option<LogId<u64>> {
+    fn snapshot_end(&self) -> Option<LogId> {
         self.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id)
     }
 
@@ -170,10 +169,12 @@ impl Mirror {
         let mut state = self.newest();
         let term = self.vote.map_or(0, |vote| vote.leader_id.term) + LEAP;
         let index = state.applied.map_or(0, |log_id| log_id.index) + LEAP;
-        let begin = LogId::new(CommittedLeaderId::new(term, node), index);
-        let nodes: BTreeMap<u64, RaftNode> =
+        let begin = LogId::new(LeaderId { term, node_id: node }, index);
+        let mut nodes: BTreeMap<u64, RaftNode> =
             state.membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
-        let membership = Membership::new(vec![BTreeSet::from([node])], nodes);
+        nodes.entry(node).or_default();
+        let membership =
+            Membership::new(vec![BTreeSet::from([node])], nodes).expect("the voter is among the nodes");
         state.map.begin_anew();
         state.applied = Some(begin);
         state.membership = StoredMembership::new(Some(begin), membership);
@@ -242,6 +243,10 @@ impl Journal {
             disk.replace(&mirror.records().iter().map(encode).collect::<Vec<_>>())
                 .map_err(StartError::Disk)?;
         }
+        // A former leader has to be elected again, and to ask the other voters first: see `first_election`.
+        if let Some(vote) = mirror.vote.as_mut().filter(|vote| vote.leader_id.node_id == node) {
+            vote.committed = false;
+        }
         let machine = watch::Sender::new(false);
         Ok(Arc::new(Journal { disk, mirror: Mutex::new(mirror), writing: Arc::default(), machine }))
     }
@@ -252,7 +257,7 @@ impl Journal {
     }
 
     /// Waits until a stored snapshot covers `log_id`.
-    async fn await_snapshot(&self, log_id: LogId<u64>) -> io::Result<()> {
+    async fn await_snapshot(&self, log_id: LogId) -> io::Result<()> {
         let is_covered =
             || self.lock().snapshot_end() >= Some(log_id) || planted("purge-before-the-snapshot");
         self.machine
@@ -378,7 +383,7 @@ fn encode(record: &Record) -> Vec<u8> {
 }
 
 /// Bytes of the texts in an entry: nothing else in one is long.
-fn text_bytes(entry: &Entry<TypeConfig>) -> usize {
+fn text_bytes(entry: &Entry) -> usize {
     let EntryPayload::Normal(MapCommand::SetUsers(update) | MapCommand::SetLibraries(update)) =
         &entry.payload
     else {
@@ -391,20 +396,19 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    ) -> io::Result<Vec<Entry>> {
         Ok(self.lock().entries.range(range).map(|(_, entry)| Entry::clone(entry)).collect())
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.lock().vote)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mirror = self.lock();
         let mut bytes = 0;
-        let mut entries: Vec<Entry<TypeConfig>> = Vec::new();
-        // A replication task about to be stopped may still ask for purged entries. openraft would send later
-        // ones instead and leave a gap in the follower's log. An empty answer becomes a heartbeat.
+        let mut entries: Vec<Entry> = Vec::new();
+        // Entries after a gap would leave one in the follower's log. An empty answer becomes a heartbeat.
         for entry in (start..end).map_while(|index| mirror.entries.get(&index)) {
             bytes += text_bytes(entry);
             if bytes > SENT_BYTES_MAX && !entries.is_empty() {
@@ -419,7 +423,7 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
 impl RaftLogStorage<TypeConfig> for Arc<Journal> {
     type LogReader = Arc<Journal>;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let mirror = self.lock();
         let last = mirror.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState { last_purged_log_id: mirror.purged, last_log_id: last.or(mirror.purged) })
@@ -429,56 +433,36 @@ impl RaftLogStorage<TypeConfig> for Arc<Journal> {
         Arc::clone(self)
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        let written = self.write(vec![Record::Vote(*vote)], false).await;
-        written.map_err(|error| StorageIOError::write_vote(&error).into())
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.write(vec![Record::Vote(*vote)], false).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        // Read at the start only. A former leader has to be elected again: resuming its term on a log that
-        // was put back from an older copy, it would write other entries under ids that its followers have.
-        let mirror = self.lock();
-        let is_own = |vote: &Vote<u64>| Some(vote.leader_id.node_id) == mirror.node;
-        Ok(mirror.vote.map(|vote| Vote { committed: vote.committed && !is_own(&vote), ..vote }))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.lock().committed_unwritten = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.lock().committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let records = entries.into_iter().map(Record::Entry).collect();
-        let written = self.write(records, false).await;
-        let answer = match &written {
-            Ok(()) => Ok(()),
-            Err(error) => Err(StorageIOError::write_logs(error).into()),
-        };
-        callback.log_io_completed(written);
-        answer
+        self.write(entries.into_iter().map(Record::Entry).collect(), false).await?;
+        callback.io_completed(Ok(()));
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
-        let written = self.write(vec![Record::Truncate(log_id.index)], false).await;
-        written.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.write(vec![Record::Truncate(last.map_or(0, |log_id| log_id.index + 1))], false).await
     }
 
-    async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.await_snapshot(log_id).await.map_err(|error| StorageIOError::write_logs(&error))?;
-        let written = self.write(vec![Record::Purge(log_id)], true).await;
-        written.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.await_snapshot(log_id).await?;
+        self.write(vec![Record::Purge(log_id)], true).await
     }
 }
 

@@ -8,8 +8,9 @@ use super::machine::Machine;
 use super::monitor::{self, LeadershipCell};
 use super::network::{Network, RaftTransport};
 use super::timers::{self, Candidacy};
-use super::types::{RaftConfig, StartError, TypeConfig};
+use super::types::{Raft, RaftConfig, StartError};
 use crate::ClusterMap;
+use openraft::async_runtime::WatchReceiver;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// A running openraft instance and its journal.
 #[derive(Clone)]
 pub(super) struct Running {
-    pub(super) raft: openraft::Raft<TypeConfig>,
+    pub(super) raft: Raft,
     pub(super) journal: Arc<Journal>,
     pub(super) candidacy: Arc<Candidacy>,
 }
@@ -53,7 +54,7 @@ pub(super) fn launcher<T: RaftTransport>(
             let journal = open(disk, config.node.0).await?;
             let map = publish.subscribe();
             let machine = Machine::new(Arc::clone(&journal), publish);
-            let raft = openraft::Raft::new(config.node.0, library, network, Arc::clone(&journal), machine)
+            let raft = Raft::new(config.node.0, library, network, Arc::clone(&journal), machine)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
             tokio::spawn(timers::run(
@@ -73,12 +74,12 @@ pub(super) fn launcher<T: RaftTransport>(
 }
 
 /// Replaces a large log with a snapshot; openraft counts only entries, not bytes. Ends when openraft stops.
-async fn keep_small(raft: openraft::Raft<TypeConfig>, journal: Arc<Journal>) {
+async fn keep_small(raft: Raft, journal: Arc<Journal>) {
     loop {
         tokio::time::sleep(LOOK_PERIOD).await;
         let (snapshot, stopped) = {
             let metrics = raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             (metrics.snapshot, metrics.running_state.is_err())
         };
         if stopped {

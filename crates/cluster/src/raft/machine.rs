@@ -1,14 +1,12 @@
 //! The Raft state machine: applies committed commands to the map and publishes every new version.
 
 use super::journal::{Journal, StoredSnapshot};
-use super::types::{RaftNode, TypeConfig};
+use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{Applied, ClusterMap};
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
-    StorageIOError, StoredMembership,
-};
-use std::io::Cursor;
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
+use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -16,8 +14,8 @@ use tokio::sync::watch;
 #[derive(Clone, Default)]
 pub(super) struct State {
     pub(super) map: ClusterMap,
-    pub(super) applied: Option<LogId<u64>>,
-    pub(super) membership: StoredMembership<u64, RaftNode>,
+    pub(super) applied: Option<LogId>,
+    pub(super) membership: StoredMembership,
 }
 
 impl State {
@@ -27,7 +25,7 @@ impl State {
     }
 
     /// Applies the next entry.
-    pub(super) fn apply(&mut self, entry: Entry<TypeConfig>) -> Applied {
+    pub(super) fn apply(&mut self, entry: Entry) -> Applied {
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Normal(command) => return self.map.apply(&command),
@@ -41,13 +39,7 @@ impl State {
 
     /// A snapshot of it.
     pub(super) fn to_snapshot(&self) -> StoredSnapshot {
-        let index = self.applied.map_or(0, |log_id| log_id.index);
-        let term = self.applied.map_or(0, |log_id| log_id.leader_id.term);
-        let meta = SnapshotMeta {
-            last_log_id: self.applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: format!("{term}-{index}"),
-        };
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
         StoredSnapshot { meta, map: self.map.clone() }
     }
 }
@@ -80,52 +72,45 @@ impl Drop for Machine {
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = ClusterMap;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, RaftNode>), StorageError<u64>> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.state.applied, self.state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError<u64>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let before = self.state.map.version;
-        let answers = entries.into_iter().map(|entry| self.state.apply(entry)).collect();
+        let mut answers = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let applied = self.state.apply(entry);
+            answers.extend(responder.map(|responder| (responder, applied)));
+        }
+        // A proposer that has its answer finds its change in the map.
         if self.state.map.version != before {
             self.publish();
         }
-        Ok(answers)
+        answers.into_iter().for_each(|(responder, applied)| responder.send(applied));
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder { journal: Arc::clone(&self.journal), snapshot: self.state.to_snapshot() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError<u64>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, RaftNode>,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError<u64>> {
-        let map: ClusterMap = serde_json::from_slice(snapshot.get_ref())
-            .map_err(|error| StorageIOError::read_snapshot(Some(meta.signature()), &error))?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, map: ClusterMap) -> io::Result<()> {
         let stored = StoredSnapshot { meta: meta.clone(), map };
-        let saved = self.journal.save_snapshot(stored.clone()).await;
-        saved.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
+        self.journal.save_snapshot(stored.clone()).await?;
         self.state = State::of(stored);
         self.publish();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
-        Ok(self.journal.snapshot().map(|snapshot| encode(&snapshot)))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.journal.snapshot().map(Snapshot::from))
     }
 }
 
@@ -136,15 +121,16 @@ pub(super) struct Builder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<u64>> {
-        let signature = self.snapshot.meta.signature();
-        let saved = self.journal.save_snapshot(self.snapshot.clone()).await;
-        saved.map_err(|error| StorageIOError::write_snapshot(Some(signature), &error))?;
-        Ok(encode(&self.snapshot))
+    type SnapshotData = ClusterMap;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        self.journal.save_snapshot(self.snapshot.clone()).await?;
+        Ok(self.snapshot.clone().into())
     }
 }
 
-fn encode(snapshot: &StoredSnapshot) -> Snapshot<TypeConfig> {
-    let bytes = serde_json::to_vec(&snapshot.map).expect("the map has integer keys and finite numbers only");
-    Snapshot { meta: snapshot.meta.clone(), snapshot: Box::new(Cursor::new(bytes)) }
+impl From<StoredSnapshot> for Snapshot {
+    fn from(StoredSnapshot { meta, map }: StoredSnapshot) -> Snapshot {
+        Snapshot { meta, snapshot: map }
+    }
 }

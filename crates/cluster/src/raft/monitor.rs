@@ -5,17 +5,18 @@
 //!   paused VM) would read an old report as fresh, and grant leases while another leader exists. So a leader
 //!   requests a round of confirmations itself (the library's read barrier) and reads the clock *before* it
 //!   asks: any delay then makes the reading older, never newer.
-//! - A restarted leader resumes its old term at once, although its map may lack what it committed shortly
+//! - A node is reported as the leader at once, although its map may lack what was committed shortly
 //!   before. So leadership counts only once everything in the log when it was noticed has been applied.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use openraft::{RaftMetrics, ServerState};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{ReadPolicy, ServerState};
 use stdx::{Clock, Mono};
 
-use super::types::{Leadership, RaftNode, TypeConfig};
+use super::types::{Leadership, Raft, RaftMetrics};
 
 /// Confirmation rounds begin this many heartbeats apart.
 const HEARTBEATS_PER_ROUND: u32 = 2;
@@ -69,7 +70,7 @@ impl LeadershipCell {
     }
 
     /// Notes that this node leads now; true once it has applied what it must.
-    fn observe(&self, metrics: &RaftMetrics<u64, RaftNode>, now: Mono) -> bool {
+    fn observe(&self, metrics: &RaftMetrics, now: Mono) -> bool {
         let term = metrics.current_term;
         let mut cell = self.lock();
         let mut watched = cell.filter(|watched| watched.term == term).unwrap_or(Watched {
@@ -101,18 +102,13 @@ impl LeadershipCell {
 }
 
 /// The term this node leads in, by its own account.
-pub(super) fn led_term(metrics: &RaftMetrics<u64, RaftNode>) -> Option<u64> {
+pub(super) fn led_term(metrics: &RaftMetrics) -> Option<u64> {
     let leads = metrics.running_state.is_ok() && metrics.state == ServerState::Leader;
     leads.then_some(metrics.current_term)
 }
 
 /// Runs until the group stops.
-pub(super) async fn watch(
-    raft: openraft::Raft<TypeConfig>,
-    clock: Clock,
-    heartbeat: Duration,
-    cell: LeadershipCell,
-) {
+pub(super) async fn watch(raft: Raft, clock: Clock, heartbeat: Duration, cell: LeadershipCell) {
     let mut metrics = raft.metrics();
     loop {
         let now = clock.mono();
@@ -131,13 +127,11 @@ pub(super) async fn watch(
             continue;
         }
         // The others stand for election only if they receive nothing.
-        if !cell.has_resigned(raft.metrics().borrow().current_term) && raft.get_read_log_id().await.is_ok() {
+        if !cell.has_resigned(raft.metrics().borrow_watched().current_term)
+            && raft.get_read_linearizer(ReadPolicy::ReadIndex).await.is_ok()
+        {
             cell.confirm(now);
         }
         tokio::time::sleep((heartbeat * HEARTBEATS_PER_ROUND).saturating_sub(clock.mono().since(now))).await;
-        if metrics.has_changed().is_err() {
-            cell.clear();
-            return;
-        }
     }
 }

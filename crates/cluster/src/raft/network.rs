@@ -4,22 +4,19 @@
 //! instead of answering in the wrong name. Snapshots are sent whole: the map is small.
 
 use super::timers::Candidacy;
-use super::types::{RaftNode, TypeConfig};
+use super::types::{LogId, Raft, RaftNode, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::ClusterMap;
 use crate::map::LEAP;
-use openraft::error::{
-    Fatal, InstallSnapshotError, NetworkError, PayloadTooLarge, RPCError, RaftError, RemoteError,
-    ReplicationClosed, StreamingError, Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::v2::RaftNetworkV2;
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{LogId, OptionalSend, Snapshot, SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 use std::future::Future;
-use std::io::{self, Cursor};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -53,7 +50,7 @@ struct Request {
 #[derive(Debug, Serialize, Deserialize)]
 enum Call {
     Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<u64>),
+    Vote(VoteRequest<TypeConfig>),
     Snapshot(Box<SnapshotCall>),
 }
 
@@ -71,24 +68,32 @@ impl Call {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct SnapshotCall {
-    vote: Vote<u64>,
-    meta: SnapshotMeta<u64, RaftNode>,
+    vote: Vote,
+    meta: SnapshotMeta,
     map: ClusterMap,
 }
 
-/// An answer on the wire.
+/// An answer on the wire. Only release 0.2.0 and older send an `Err`, in a form of their own.
 #[derive(Debug, Serialize, Deserialize)]
 enum Answer {
-    Append(Result<AppendEntriesResponse<u64>, RaftError<u64>>),
-    Vote(Result<VoteResponse<u64>, RaftError<u64>>),
-    Snapshot(Result<SnapshotResponse<u64>, Fatal<u64>>),
-    /// The request was not understood, or not meant for this node.
+    Append(Result<Appended, serde_json::Value>),
+    Vote(Result<VoteResponse<TypeConfig>, serde_json::Value>),
+    Snapshot(Result<SnapshotResponse<TypeConfig>, serde_json::Value>),
+    /// The request was not understood, was not meant for this node, or Raft has stopped here.
     Refused(String),
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+enum Appended {
+    Success,
+    /// The log does not have the entry before those that were sent.
+    Conflict,
+    HigherVote(Vote),
+}
+
 /// Answers one request.
-pub(super) async fn serve(raft: &openraft::Raft<TypeConfig>, me: u64, request: &[u8]) -> Vec<u8> {
-    let last_index = raft.metrics().borrow().last_log_index.unwrap_or(0);
+pub(super) async fn serve(raft: &Raft, me: u64, request: &[u8]) -> Vec<u8> {
+    let last_index = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
     let answer = match serde_json::from_slice::<Request>(request) {
         Err(error) => Answer::Refused(format!("malformed raft request: {error}")),
         Ok(Request { to, .. }) if to != me => {
@@ -98,16 +103,26 @@ pub(super) async fn serve(raft: &openraft::Raft<TypeConfig>, me: u64, request: &
         Ok(Request { call, .. }) if call.is_superseded(last_index) => {
             Answer::Refused("this node's log was begun anew by cluster recover".to_owned())
         }
-        Ok(Request { call: Call::Append(call), .. }) => Answer::Append(raft.append_entries(call).await),
-        Ok(Request { call: Call::Vote(call), .. }) => Answer::Vote(raft.vote(call).await),
-        Ok(Request { call: Call::Snapshot(call), .. }) => {
-            let SnapshotCall { vote, meta, map } = *call;
-            let bytes = serde_json::to_vec(&map).expect("the map has integer keys and finite numbers only");
-            let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) };
-            Answer::Snapshot(raft.install_full_snapshot(vote, snapshot).await)
+        Ok(Request { call, .. }) => {
+            execute(raft, call).await.unwrap_or_else(|error| Answer::Refused(error.to_string()))
         }
     };
     serde_json::to_vec(&answer).expect("answers have string keys and finite numbers only")
+}
+
+async fn execute(raft: &Raft, call: Call) -> Result<Answer, openraft::errors::RaftError<TypeConfig>> {
+    Ok(match call {
+        Call::Append(call) => Answer::Append(Ok(match raft.append_entries(call).await? {
+            Ok(_) => Appended::Success,
+            Err(AppendError::Conflict { .. }) => Appended::Conflict,
+            Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote),
+        })),
+        Call::Vote(call) => Answer::Vote(Ok(raft.vote(call).await?)),
+        Call::Snapshot(call) => {
+            let SnapshotCall { vote, meta, map } = *call;
+            Answer::Snapshot(Ok(raft.install_full_snapshot(vote, Snapshot { meta, snapshot: map }).await?))
+        }
+    })
 }
 
 /// Makes clients of other nodes.
@@ -133,77 +148,69 @@ impl<T: RaftTransport> Client<T> {
     /// Where the other node's log ends. The request is one for a vote in term 0, which changes nothing there.
     pub(super) async fn last_log_id(
         &self,
-        own: Option<LogId<u64>>,
+        own: Option<LogId>,
         timeout: Duration,
-    ) -> io::Result<Option<LogId<u64>>> {
-        let request = Request { to: self.target, call: Call::Vote(VoteRequest::new(Vote::default(), own)) };
-        let asked = self.transport.call(self.target, &self.node, serde_json::to_vec(&request)?);
-        match serde_json::from_slice(&tokio::time::timeout(timeout, asked).await??)? {
+    ) -> io::Result<Option<LogId>> {
+        match self.call(Call::Vote(VoteRequest::new(Vote::new(0, 0), own)), timeout).await? {
             Answer::Vote(Ok(answer)) => Ok(answer.last_log_id),
-            other => Err(io::Error::other(format!("unexpected answer: {other:?}"))),
+            other => Err(unexpected(other)),
         }
     }
 
-    async fn call<E: std::error::Error>(
-        &self,
-        call: Call,
-        timeout: Duration,
-    ) -> Result<Answer, RPCError<u64, RaftNode, E>> {
-        let request = Request { to: self.target, call };
-        let bytes =
-            serde_json::to_vec(&request).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        if let Call::Append(append) = &request.call
-            && append.entries.len() > 1
-            && bytes.len() > APPEND_BYTES_MAX
-        {
-            let entries = (append.entries.len() * APPEND_BYTES_MAX / bytes.len()).max(1);
-            return Err(RPCError::PayloadTooLarge(PayloadTooLarge::new_entries_hint(entries as u64)));
-        }
-        let answer =
-            match tokio::time::timeout(timeout, self.transport.call(self.target, &self.node, bytes)).await {
-                Ok(answer) => answer,
-                Err(elapsed) => Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)),
-            };
-        // Unreachable rather than network errors: those are retried without a pause.
-        let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        serde_json::from_slice(&answer).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
-    }
-
-    fn unexpected<E: std::error::Error>(answer: Answer) -> RPCError<u64, RaftNode, E> {
-        let reason = match answer {
-            Answer::Refused(reason) => reason,
-            other => format!("unexpected answer: {other:?}"),
-        };
-        RPCError::Unreachable(Unreachable::new(&io::Error::other(reason)))
-    }
-
-    fn remote<E: std::error::Error>(&self, error: E) -> RPCError<u64, RaftNode, E> {
-        RPCError::RemoteError(RemoteError::new(self.target, error))
+    async fn call(&self, call: Call, timeout: Duration) -> io::Result<Answer> {
+        let request = serde_json::to_vec(&Request { to: self.target, call })?;
+        let asked = self.transport.call(self.target, &self.node, request);
+        Ok(serde_json::from_slice(&tokio::time::timeout(timeout, asked).await??)?)
     }
 }
 
-impl<T: RaftTransport> RaftNetwork<TypeConfig> for Client<T> {
+fn unexpected(answer: Answer) -> io::Error {
+    io::Error::other(match answer {
+        Answer::Refused(reason) => reason,
+        other => format!("unexpected answer: {other:?}"),
+    })
+}
+
+/// Every failure is reported so, because the library retries a network error without a pause.
+fn unreachable(error: io::Error) -> Unreachable<TypeConfig> {
+    Unreachable::new(&error)
+}
+
+impl<T: RaftTransport> RaftNetworkV2<TypeConfig> for Client<T> {
+    type SnapshotData = ClusterMap;
+
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, RaftNode, RaftError<u64>>> {
-        match self.call(Call::Append(rpc), option.hard_ttl()).await? {
-            Answer::Append(answer) => answer.map_err(|error| self.remote(error)),
-            other => Err(Self::unexpected(other)),
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if rpc.entries.len() > 1 {
+            let bytes = serde_json::to_vec(&rpc.entries).map_err(|error| unreachable(error.into()))?.len();
+            // The library sends those again that are not acknowledged.
+            rpc.entries.truncate((rpc.entries.len() * APPEND_BYTES_MAX / bytes).max(1));
+        }
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        let answer = self.call(Call::Append(rpc), option.hard_ttl()).await.map_err(unreachable)?;
+        match (answer, previous) {
+            (Answer::Append(Ok(Appended::Success)), _) => Ok(Ok(last)),
+            (Answer::Append(Ok(Appended::Conflict)), Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Answer::Append(Ok(Appended::HigherVote(vote))), _) => Ok(Err(AppendError::HigherVote(vote))),
+            (other, _) => Err(unreachable(unexpected(other)).into()),
         }
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<u64>,
+        rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RPCError<u64, RaftNode, RaftError<u64>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let own_log = rpc.last_log_id;
         let candidate = rpc.vote.leader_id;
-        let mut answer = match self.call(Call::Vote(rpc), option.hard_ttl()).await? {
-            Answer::Vote(answer) => answer.map_err(|error| self.remote(error))?,
-            other => return Err(Self::unexpected(other)),
+        let mut answer = match self.call(Call::Vote(rpc), option.hard_ttl()).await.map_err(unreachable)? {
+            Answer::Vote(Ok(answer)) => answer,
+            other => return Err(unreachable(unexpected(other)).into()),
         };
         if answer.last_log_id > own_log {
             self.candidacy.has_shorter_log.store(true, Ordering::Relaxed);
@@ -220,43 +227,23 @@ impl<T: RaftTransport> RaftNetwork<TypeConfig> for Client<T> {
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        vote: Vote,
+        Snapshot { meta, snapshot: map }: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let map = serde_json::from_slice(snapshot.snapshot.get_ref())
-            .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        let call = Call::Snapshot(Box::new(SnapshotCall { vote, meta: snapshot.meta, map }));
-        let answer = tokio::select! {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let call = Call::Snapshot(Box::new(SnapshotCall { vote, meta, map }));
+        tokio::select! {
             biased;
-            closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = self.call::<Fatal<u64>>(call, option.hard_ttl()) => answer,
-        };
-        match answer {
-            Ok(Answer::Snapshot(Ok(answer))) => Ok(answer),
-            Ok(Answer::Snapshot(Err(fatal))) => {
-                Err(StreamingError::RemoteError(RemoteError::new(self.target, fatal)))
-            }
-            Ok(other) => {
-                Err(StreamingError::Unreachable(Unreachable::new(&Self::unexpected::<Fatal<u64>>(other))))
-            }
-            Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            answer = self.call(call, option.hard_ttl()) => match answer.map_err(unreachable)? {
+                Answer::Snapshot(Ok(answer)) => Ok(answer),
+                other => Err(unreachable(unexpected(other)).into()),
+            },
         }
     }
 
-    /// Never used: `full_snapshot` above replaces the chunked transfer that would call it.
-    async fn install_snapshot(
-        &mut self,
-        _rpc: InstallSnapshotRequest<TypeConfig>,
-        _option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, RaftNode, RaftError<u64, InstallSnapshotError>>>
-    {
-        let reason = io::Error::new(io::ErrorKind::Unsupported, "snapshots travel whole");
-        Err(RPCError::Unreachable(Unreachable::new(&reason)))
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
     }
 }

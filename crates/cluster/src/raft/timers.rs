@@ -4,8 +4,8 @@
 //! distant nodes. Its own timers are therefore off, its interval is only that timeout, and this task triggers
 //! heartbeats and elections. Safety does not depend on when either happens.
 
-use openraft::error::Fatal;
-use openraft::{ServerState, Vote};
+use openraft::errors::Fatal;
+use openraft::{Instant, ServerState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::first_election::FirstElection;
 use super::monitor::LeadershipCell;
 use super::network::RaftTransport;
-use super::types::{RaftConfig, TypeConfig};
+use super::types::{Raft, RaftConfig, TypeConfig, Vote};
 use crate::{ClusterMap, MemberState};
 
 /// Reasons to leave an election to other voters.
@@ -31,13 +31,13 @@ pub(super) struct Candidacy {
 
 /// Runs until the group stops.
 pub(super) async fn run<T: RaftTransport>(
-    raft: openraft::Raft<TypeConfig>,
+    raft: Raft,
     config: Arc<RaftConfig>,
     leadership: LeadershipCell,
     map: watch::Receiver<Arc<ClusterMap>>,
     candidacy: Arc<Candidacy>,
     first_election: FirstElection<T>,
-) -> Result<(), Fatal<u64>> {
+) -> Result<(), Fatal<TypeConfig>> {
     let mut first_election = Some(first_election);
     let loaded_at = raft.with_raft_state(|state| state.vote_last_modified()).await?;
     loop {
@@ -57,7 +57,7 @@ pub(super) async fn run<T: RaftTransport>(
         let mut pause = config.heartbeat * 3 / 2;
         match role {
             ServerState::Leader if !leadership.has_resigned(term) => raft.trigger().heartbeat().await?,
-            ServerState::Follower if voters.len() == 1 => raft.trigger().elect().await?,
+            ServerState::Follower if voters.len() == 1 => raft.trigger().elect(false).await?,
             ServerState::Follower | ServerState::Candidate
                 if voters.len() > 1 && !candidacy.stands_back.load(Ordering::Relaxed) =>
             {
@@ -78,7 +78,7 @@ pub(super) async fn run<T: RaftTransport>(
                     };
                     if may_stand {
                         candidacy.has_shorter_log.store(false, Ordering::Relaxed);
-                        raft.trigger().elect().await?;
+                        raft.trigger().elect(false).await?;
                     }
                 }
             }
@@ -90,7 +90,7 @@ pub(super) async fn run<T: RaftTransport>(
 
 /// For `election_max` after they have heard a leader, voters refuse candidates; an election may take as long.
 /// The random part follows from node and term, so that a simulated run repeats.
-fn election_timeout(config: &RaftConfig, map: &ClusterMap, vote: &Vote<u64>, voters: &[u64]) -> Duration {
+fn election_timeout(config: &RaftConfig, map: &ClusterMap, vote: &Vote, voters: &[u64]) -> Duration {
     let state = |id: u64| map.member(NodeId(id)).map(|member| member.state);
     let is_leader_going =
         vote.is_committed() && state(vote.leader_id.node_id).is_some_and(|it| it != MemberState::Up);

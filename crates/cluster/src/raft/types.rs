@@ -1,9 +1,9 @@
 //! The types of the Raft group's interface: configuration, errors, status.
 
-use crate::{Applied, FeatureLevel, MapCommand, Member};
+use crate::{Applied, ClusterMap, FeatureLevel, MapCommand, Member};
+use openraft::alias;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::io::Cursor;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId};
@@ -15,8 +15,24 @@ openraft::declare_raft_types!(
         R = Applied,
         NodeId = u64,
         Node = RaftNode,
-        SnapshotData = Cursor<Vec<u8>>,
 );
+
+pub(super) type Raft = openraft::Raft<TypeConfig, super::machine::Machine>;
+pub(super) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
+pub(super) type Entry = alias::EntryOf<TypeConfig>;
+pub(super) type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub(super) type LogId = alias::LogIdOf<TypeConfig>;
+pub(super) type Vote = alias::VoteOf<TypeConfig>;
+pub(super) type Snapshot = alias::SnapshotOf<TypeConfig, ClusterMap>;
+pub(super) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(super) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+
+/// For the library's messages, which must not show what commands hold: users and their passwords.
+impl fmt::Display for MapCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a change of the map")
+    }
+}
 
 /// Where a member of the Raft group is reached; kept in its membership, so that a node can find the others
 /// before it has the map.

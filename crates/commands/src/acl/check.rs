@@ -139,7 +139,7 @@ fn check_patterns(user: &User, db: u8, command: &Command, args: Args<'_>) -> Res
     Ok(())
 }
 
-fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<[KeyUse; 4]> {
+fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<KeyUse, 4> {
     let mut keys = SmallVec::new();
     command
         .keys_with_flags(args)

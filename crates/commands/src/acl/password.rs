@@ -22,8 +22,7 @@ impl Digest {
         if text.len() != bytes.len() * 2 {
             return None;
         }
-        for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-            let [high, low] = pair else { return None };
+        for (byte, [high, low]) in bytes.iter_mut().zip(text.as_chunks::<2>().0) {
             *byte = nibble(*high)? << 4 | nibble(*low)?;
         }
         Some(Digest(bytes))

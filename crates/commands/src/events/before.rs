@@ -20,7 +20,7 @@ pub struct Before<'a> {
     /// The fields of its hash, if it may remove them all; `None` if no wanted channel names fields.
     last_fields: Option<Vec<&'a [u8]>>,
     /// Its streams, with the number of their consumers, if it may add one.
-    consumers: SmallVec<[(&'a [u8], usize); 1]>,
+    consumers: SmallVec<(&'a [u8], usize), 1>,
     /// The class of its own events, if this call has none.
     silenced: Option<u32>,
 }
@@ -28,7 +28,7 @@ pub struct Before<'a> {
 impl<'a> Before<'a> {
     /// Looks at the keys of a command that is about to run.
     pub fn of(command: &Command, args: Args<'a>, ctx: &WriteCtx<'_>, wanted: Events) -> Before<'a> {
-        let mut keys: SmallVec<[&[u8]; 2]> =
+        let mut keys: SmallVec<&[u8], 2> =
             command.key_positions(args).filter_map(|at| args.get(at)).collect();
         keys.sort_unstable();
         keys.dedup();

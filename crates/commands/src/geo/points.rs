@@ -77,7 +77,7 @@ fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         return Err(CommandError::Syntax);
     }
     let mut elements: Vec<Scored<'_>> = Vec::with_capacity(argv.len() / 3);
-    for triple in argv.chunks_exact(3) {
+    for triple in argv.as_chunks::<3>().0 {
         let position = parse_position(triple[0], triple[1])?;
         elements.push((cell::score_of(position), triple[2]));
     }

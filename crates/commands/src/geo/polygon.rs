@@ -29,7 +29,7 @@ impl Polygon {
             return Err(CommandError::Echo(format!("BYPOLYGON takes at most {VERTICES_MAX} vertices")));
         }
         let (pairs, rest) = argv.split_at(count * 2);
-        let vertices = pairs.chunks_exact(2).map(|pair| parse_position(pair[0], pair[1]));
+        let vertices = pairs.as_chunks::<2>().0.iter().map(|pair| parse_position(pair[0], pair[1]));
         let vertices = vertices.collect::<Outcome<Vec<_>>>()?;
         Ok((Polygon { center: mean(&vertices), vertices }, rest))
     }

@@ -184,7 +184,7 @@ fn set_deadlines(
     let len = hash.map_or(0, |hash| hash.len());
     // Subkey events name a field once for each change.
     let changed = fields.iter().zip(&outcomes).filter(|(_, outcome)| matches!(**outcome, SET | DELETED));
-    let changed: SmallVec<[&[u8]; 4]> = changed.map(|(field, _)| *field).collect();
+    let changed: SmallVec<&[u8], 4> = changed.map(|(field, _)| *field).collect();
     if !changed.is_empty() {
         if is_past {
             ctx.drop_elements(key, Kind::Hash, &changed, len);

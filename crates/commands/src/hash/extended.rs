@@ -187,7 +187,7 @@ fn hsetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let key = args.at(1);
     let request = Request::parse(args, true, ctx.now)?;
     let hash = hash_of(ctx.get(key))?;
-    let names: SmallVec<[&[u8]; 4]> = request.fields.iter().step_by(2).copied().collect();
+    let names: SmallVec<&[u8], 4> = request.fields.iter().step_by(2).copied().collect();
     let has = |field: &[u8]| hash.is_some_and(|hash| hash.get(field).is_some());
     // A hash whose fields have all expired may still be stored.
     let is_stored = hash.is_some();

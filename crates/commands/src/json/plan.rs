@@ -152,7 +152,7 @@ impl Splice {
     }
 
     fn with_effect(&self, revision: u64, visit: impl FnOnce(JsonSplice<'_>)) {
-        let path: SmallVec<[[u8; 4]; 8]> = self.path().iter().map(|step| step.to_le_bytes()).collect();
+        let path: SmallVec<[u8; 4], 8> = self.path().iter().map(|step| step.to_le_bytes()).collect();
         visit(JsonSplice {
             revision,
             path: &path,

@@ -104,9 +104,8 @@ struct Search {
 impl Search {
     fn parse(args: Args<'_>) -> Outcome<Search> {
         let mut search = Search { from_right: false, rank: 1, count: None, length_max: 0 };
-        let mut options = args.tail(3).chunks_exact(2);
-        for option in &mut options {
-            let (name, value) = (option[0], option[1]);
+        let (options, rest) = args.tail(3).as_chunks::<2>();
+        for &[name, value] in options {
             if name.eq_ignore_ascii_case(b"rank") {
                 (search.from_right, search.rank) = rank(value)?;
             } else if name.eq_ignore_ascii_case(b"count") {
@@ -117,7 +116,7 @@ impl Search {
                 return Err(CommandError::Syntax);
             }
         }
-        if options.remainder().is_empty() { Ok(search) } else { Err(CommandError::Syntax) }
+        if rest.is_empty() { Ok(search) } else { Err(CommandError::Syntax) }
     }
 
     /// Visits the indices of the matches that are wanted.

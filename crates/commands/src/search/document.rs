@@ -106,7 +106,7 @@ impl Document for JsonDocument<'_> {
                 }
             }
             out.push(b']');
-            Ok(Some(out).filter(|_| !values.is_empty()))
+            Ok((!values.is_empty()).then_some(out))
         })?
     }
 

@@ -86,7 +86,7 @@ struct Request<'a> {
     conditions: Conditions,
     with_changed: bool,
     increments: bool,
-    elements: SmallVec<[Scored<'a>; 1]>,
+    elements: SmallVec<Scored<'a>, 1>,
 }
 
 impl<'a> Request<'a> {
@@ -117,7 +117,7 @@ impl<'a> Request<'a> {
         if request.increments && argv.len() > 2 {
             return Err(CommandError::Other("INCR option supports a single increment-element pair"));
         }
-        for pair in argv.chunks_exact(2) {
+        for pair in argv.as_chunks::<2>().0 {
             let score = protocol::parse_f64(pair[0]).ok_or(CommandError::NotFloat)?;
             request.elements.push((score, pair[1]));
         }
@@ -191,7 +191,7 @@ pub(crate) fn add(
     let set = sorted_set_of(ctx.get(key))?;
     let exists = set.is_some();
     let mut added = Added::default();
-    let mut changes: SmallVec<[Scored<'_>; 1]> = SmallVec::with_capacity(elements.len());
+    let mut changes: SmallVec<Scored<'_>, 1> = SmallVec::with_capacity(elements.len());
     // Where a member stands among the changes; one element needs no looking up.
     let mut places: Option<HashMap<&[u8], usize>> =
         (elements.len() > 1).then(|| HashMap::with_capacity(elements.len()));

@@ -57,8 +57,8 @@ fn set_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let last = ids::exact(args.at(2))?;
     let mut added = None;
     let mut deleted = StreamId::MIN;
-    let mut options = args.tail(3).chunks_exact(2);
-    for option in &mut options {
+    let (options, rest) = args.tail(3).as_chunks::<2>();
+    for option in options {
         if option[0].eq_ignore_ascii_case(b"entriesadded") {
             let number = u64::try_from(integer(option[1])?);
             added = Some(number.map_err(|_| CommandError::Other("entries_added must be positive"))?);
@@ -73,7 +73,7 @@ fn set_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
             return Err(CommandError::Syntax);
         }
     }
-    if !options.remainder().is_empty() {
+    if !rest.is_empty() {
         return Err(CommandError::Syntax);
     }
     let stream = stream_of(ctx.get(key))?.ok_or(CommandError::NoSuchKey)?;

@@ -79,7 +79,7 @@ pub fn iid_of(fields: &[&[u8]]) -> Vec<u8> {
     let halves = |hash: u128| [hash as u64, (hash >> 64) as u64];
     let mut sums = [0u64; 2];
     let mut parity = 0;
-    for pair in fields.chunks_exact(2) {
+    for pair in fields.as_chunks::<2>().0 {
         let mut hasher = Xxh3Default::new();
         [pair[0], &(pair[0].len() as u64).to_le_bytes(), pair[1]].iter().for_each(|part| hasher.update(part));
         let hash = hasher.digest128();

@@ -55,14 +55,14 @@ fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, is_back: bool, reply: &mut
     let start = ids::interval_start(args.at(start_at))?;
     let end = ids::interval_end(args.at(end_at))?;
     let mut count = None;
-    let mut options = args.tail(4).chunks_exact(2);
-    for option in &mut options {
+    let (options, rest) = args.tail(4).as_chunks::<2>();
+    for option in options {
         if !option[0].eq_ignore_ascii_case(b"count") {
             return Err(CommandError::Syntax);
         }
         count = Some(integer(option[1])?);
     }
-    if !options.remainder().is_empty() {
+    if !rest.is_empty() {
         return Err(CommandError::Syntax);
     }
     let Some(stream) = stream_of(ctx.get(args.at(1)))? else {

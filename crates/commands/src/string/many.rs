@@ -86,7 +86,7 @@ fn set_pairs_if_free(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn set_pairs(ctx: &mut WriteCtx<'_>, args: Args<'_>) {
-    for pair in args.tail(1).chunks_exact(2) {
+    for pair in args.tail(1).as_chunks::<2>().0 {
         ctx.set_string(pair[0], pair[1], None);
     }
 }

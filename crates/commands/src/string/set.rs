@@ -321,7 +321,7 @@ fn msetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
             }
         }
     }
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let (key, value) = (pair[0], pair[1]);
         let kept = if options.keep_deadline { ctx.peek(key).and_then(|it| it.expire_at()) } else { None };
         options.set(ctx, key, value, kept);

@@ -142,7 +142,7 @@ async fn describe(mut exchange: Exchange<'_>, status: StatusCode, has_changed: b
 fn config_and_stats(info: protocol::Value) -> Result<[Value; 2], Failure> {
     let info = Replies::of(info)?;
     let find = |name: &str| {
-        let mut pairs = info.0.as_slice().chunks_exact(2);
+        let mut pairs = info.0.as_slice().as_chunks::<2>().0.iter();
         pairs.find(|pair| pair[0].as_bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
     };
     let text =

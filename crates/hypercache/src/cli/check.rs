@@ -72,7 +72,7 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
         match extract_to(file, disk) {
             Ok(extracted) => text += &render_extracted(file, &extracted),
             Err(error) => {
-                print(&text);
+                process::console::inform(&text);
                 return refused(&format!("nothing is extracted to {}: {error}", file.display()));
             }
         }

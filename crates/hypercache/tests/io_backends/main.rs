@@ -591,6 +591,6 @@ fn a_persistently_slow_reader_is_disconnected() {
             slow.send(&[b"GET", b"large"]);
         }
         other.check(&[b"BLPOP", b"nothing", b"3.5"], b"*-1\r\n");
-        assert!(slow.stream.read_to_end(&mut Vec::new()).map_or(0, |len| len) < 4 * (8 << 20));
+        assert!(slow.stream.read_to_end(&mut Vec::new()).unwrap_or(0) < 4 * (8 << 20));
     });
 }

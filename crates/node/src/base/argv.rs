@@ -133,7 +133,7 @@ impl Argv {
 
     /// The arguments as a list, which is on the stack for most commands.
     #[inline(always)]
-    pub(crate) fn slices(&self) -> SmallVec<[&[u8]; 16]> {
+    pub(crate) fn slices(&self) -> SmallVec<&[u8], 16> {
         let mut slices = SmallVec::new();
         for arg in self.iter() {
             slices.push(arg);

@@ -155,8 +155,8 @@ pub(crate) fn interleave<'a>(
     reply: &mut Reply<'_>,
 ) {
     let body = |array: &'a [u8]| array.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
-    let mut rests: SmallVec<[&[u8]; 8]> = arrays.map(body).collect();
-    let mut elements: SmallVec<[&[u8]; 16]> = SmallVec::new();
+    let mut rests: SmallVec<&[u8], 8> = arrays.map(body).collect();
+    let mut elements: SmallVec<&[u8], 16> = SmallVec::new();
     for source in sources {
         let next = |rest: &mut &'a [u8]| rest.split_off(..protocol::frame_len(rest).ok()??);
         let Some(element) = rests.get_mut(source).and_then(next) else { return reply.error(NO_REPLY) };
@@ -170,7 +170,7 @@ pub(crate) fn interleave<'a>(
 fn greatest(values: Vec<Value>, most: usize) -> Value {
     let mut sums = BTreeMap::new();
     for part in values.into_iter().map(elements) {
-        for pair in part.chunks_exact(2) {
+        for pair in part.as_chunks::<2>().0 {
             if let (Some(name), Some(number)) = (pair[0].as_bytes(), pair[1].as_integer()) {
                 *sums.entry(name.to_vec()).or_insert(0) += number;
             }
@@ -187,12 +187,12 @@ fn hot_keys(values: Vec<Value>) -> Value {
     let reports: Vec<Vec<Value>> = values.into_iter().flat_map(elements).map(elements).collect();
     let Some(first) = reports.first() else { return Value::Null };
     let all = |name: &[u8]| -> Vec<Value> {
-        let fields = reports.iter().flat_map(|report| report.chunks_exact(2));
+        let fields = reports.iter().flat_map(|report| report.as_chunks::<2>().0);
         fields.filter(|field| field[0].as_bytes() == Some(name)).map(|field| field[1].clone()).collect()
     };
     let numbers = |name: &[u8]| all(name).into_iter().filter_map(|value| value.as_integer());
     let count = numbers(b"count").max().unwrap_or(0) as usize;
-    let merged = first.chunks_exact(2).map(|field| {
+    let merged = first.as_chunks::<2>().0.iter().map(|field| {
         let name = field[0].as_bytes().unwrap_or_default();
         let value = match &field[1] {
             Value::Integer(_) if tracking::is_summed(name) => Value::Integer(numbers(name).sum()),

@@ -21,7 +21,7 @@ impl Executor<'_> {
             // A command on all partitions leaves most of them as they were, with nothing to wait for.
             let concerned =
                 states.iter_mut().filter(|(_, state)| !state.touched.is_empty() || !state.is_settled());
-            let mut order: SmallVec<[_; 2]> = concerned.map(|locked| (locked, 0)).collect();
+            let mut order: SmallVec<_, 2> = concerned.map(|locked| (locked, 0)).collect();
             // Log a move at its destination first: a crash in between duplicates data instead of losing it.
             order.sort_by_cached_key(|((_, state), _)| state.only_loses());
             for ((id, state), counter) in &mut order {

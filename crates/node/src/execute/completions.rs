@@ -35,7 +35,7 @@ impl Executor<'_> {
         reply: &[u8],
         seen: &dyn Fn(PartitionId, &State) -> u64,
     ) -> Result<Executed, Refusal> {
-        let written: SmallVec<[usize; 2]> =
+        let written: SmallVec<usize, 2> =
             (0..states.len()).filter(|at| !states[*at].1.touched.is_empty()).collect();
         if written.is_empty()
             && states.len() > 1

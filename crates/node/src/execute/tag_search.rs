@@ -22,7 +22,7 @@ impl Executor<'_> {
             return Err(Refusal::NotNow);
         }
         let (shared, db) = (self.shared, self.db);
-        let hashes: SmallVec<[u64; 4]> = tags.iter().map(|tag| shared.node.hash(tag)).collect();
+        let hashes: SmallVec<u64, 4> = tags.iter().map(|tag| shared.node.hash(tag)).collect();
         let read_version = || match planted("search-tags-without-versions") {
             true => 0,
             false => hashes.iter().map(|hash| u64::from(shared.tag_writes.version(*hash))).sum(),

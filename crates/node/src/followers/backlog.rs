@@ -96,7 +96,7 @@ impl Backlog {
     #[inline(never)]
     fn export(&mut self, record: &[u8], store: &Partition) {
         let cut = store.cut();
-        let mut effects: SmallVec<[Effect<'_>; 4]> = effect::decode(record).flatten().collect();
+        let mut effects: SmallVec<Effect<'_>, 4> = effect::decode(record).flatten().collect();
         let mut entry = Entry { cut, prepared_in: cut, ..Entry::<()>::default() };
         let mut out = std::mem::take(&mut self.scratch);
         for effect in &effects {

@@ -135,7 +135,7 @@ impl PartitionLocks {
             let group = self.place(route.partition).0;
             let guard = self.groups.get(group)?.lock();
             return Some(Locked {
-                groups: SmallVec::from_buf([(group, guard)]),
+                groups: SmallVec::inline([(group, guard)]),
                 partition_locks: self,
                 has_skipped: false,
             });
@@ -144,7 +144,7 @@ impl PartitionLocks {
             routes.is_sorted_by_key(|route| route.partition),
             "unsorted routes could lock a group twice"
         );
-        let mut wanted: SmallVec<[usize; 2]> =
+        let mut wanted: SmallVec<usize, 2> =
             routes.iter().map(|route| self.place(route.partition).0).collect();
         wanted.dedup();
         if wanted.last().is_some_and(|last| *last >= self.groups.len()) {
@@ -196,7 +196,7 @@ pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
 
 /// The locks of several partitions.
 pub(crate) struct Locked<'a> {
-    groups: SmallVec<[(usize, Group<'a>); 1]>,
+    groups: SmallVec<(usize, Group<'a>), 1>,
     partition_locks: &'a PartitionLocks,
     /// [`LockedStates::visit`] has left a partition out, since waiting for it might have deadlocked.
     pub(crate) has_skipped: bool,
@@ -204,9 +204,9 @@ pub(crate) struct Locked<'a> {
 
 /// The locks of partitions that were named one by one.
 pub(crate) struct LockedEach<'a> {
-    groups: SmallVec<[(usize, Group<'a>); 32]>,
+    groups: SmallVec<(usize, Group<'a>), 32>,
     /// For each that was named, which of the groups has it, and where.
-    places: SmallVec<[(usize, usize); 32]>,
+    places: SmallVec<(usize, usize), 32>,
 }
 
 impl LockedEach<'_> {
@@ -231,12 +231,12 @@ impl Locked<'_> {
 
     /// The states of the partitions that were locked, given by the same `routes`.
     #[inline(always)]
-    pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[LockedState<'s>; 1]> {
+    pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<LockedState<'s>, 1> {
         let [Route { partition, .. }] = *routes else { return self.several_states(routes) };
-        self.state(partition).map_or_else(SmallVec::new, |state| SmallVec::from_buf([(partition, state)]))
+        self.state(partition).map_or_else(SmallVec::new, |state| SmallVec::inline([(partition, state)]))
     }
 
-    fn several_states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[LockedState<'s>; 1]> {
+    fn several_states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<LockedState<'s>, 1> {
         let mut states = SmallVec::with_capacity(routes.len());
         let mut routes = routes.iter().peekable();
         for (group, guard) in &mut self.groups {

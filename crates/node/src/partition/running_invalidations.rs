@@ -59,7 +59,7 @@ pub(crate) struct RunningInvalidations {
     /// Each with the end of its hold, oldest first.
     running: Vec<(Arc<Target>, Mono)>,
     /// Workers with held commands, and since when there have been any.
-    held_workers: SmallVec<[u16; 2]>,
+    held_workers: SmallVec<u16, 2>,
     held_since: Option<Mono>,
 }
 

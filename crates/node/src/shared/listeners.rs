@@ -20,7 +20,7 @@ pub(crate) struct Listener {
 /// All listeners of a node.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    all: RwLock<SmallVec<[Listener; 4]>>,
+    all: RwLock<SmallVec<Listener, 4>>,
     /// Whether partitions that are made from now on note changes.
     has_any: AtomicBool,
     /// INFO statistics of tracking clients, by worker.
@@ -34,7 +34,7 @@ impl Listeners {
         Listeners { all: RwLock::default(), has_any: AtomicBool::new(false), figures }
     }
 
-    pub(crate) fn all(&self) -> SmallVec<[Listener; 4]> {
+    pub(crate) fn all(&self) -> SmallVec<Listener, 4> {
         self.all.read().clone()
     }
 

@@ -212,7 +212,7 @@ impl Routing {
         db: u8,
         command: &Command,
         args: Args<'_>,
-    ) -> SmallVec<[PartitionId; 4]> {
+    ) -> SmallVec<PartitionId, 4> {
         let keys =
             command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
         keys.map(|key| self.layout().partition_of(db, key)).collect()

@@ -35,7 +35,7 @@ pub(crate) struct Coordinator {
     /// later commands must follow.
     pub(crate) awaits_commit: bool,
     /// The participants of the round under way. This node is first: if it refuses, the others need not be asked.
-    pub(crate) addressed: SmallVec<[usize; 4]>,
+    pub(crate) addressed: SmallVec<usize, 4>,
     /// The participant that has refused a round.
     pub(crate) refused_by: Option<NodeId>,
     /// The end of the round under way.

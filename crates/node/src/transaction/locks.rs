@@ -140,7 +140,7 @@ struct Owner {
     age: Age,
     /// The strongest of its locks in each database.
     strongest: Holders,
-    keys: SmallVec<[u64; 2]>,
+    keys: SmallVec<u64, 2>,
     /// When it took its first lock here.
     since: Mono,
     /// It has locked a key for a script, and is not prepared yet.
@@ -173,7 +173,7 @@ struct Holder {
     mode: Mode,
 }
 
-type Holders = SmallVec<[Holder; 1]>;
+type Holders = SmallVec<Holder, 1>;
 
 /// Lock holders and waiters.
 #[derive(Default)]

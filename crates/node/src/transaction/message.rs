@@ -259,7 +259,7 @@ pub(crate) struct Conflict {
 }
 
 impl Conflict {
-    pub(crate) fn to_bytes(self) -> SmallVec<[u8; 11]> {
+    pub(crate) fn to_bytes(self) -> SmallVec<u8, 11> {
         self.partition.0.to_le_bytes().into_iter().chain(self.key.to_le_bytes()).chain(self.db).collect()
     }
 
@@ -454,13 +454,13 @@ impl Response<'_> {
 }
 
 /// The argument that names the participants of a transaction.
-pub(crate) fn encode_partitions(partitions: impl Iterator<Item = PartitionId>) -> SmallVec<[u8; 16]> {
+pub(crate) fn encode_partitions(partitions: impl Iterator<Item = PartitionId>) -> SmallVec<u8, 16> {
     let mut bytes = SmallVec::new();
-    partitions.for_each(|partition| bytes.extend_from_slice(&partition.0.to_le_bytes()));
+    partitions.for_each(|partition| bytes.extend_from_slice_copy(&partition.0.to_le_bytes()));
     bytes
 }
 
-pub(crate) fn decode_partitions(bytes: &[u8]) -> SmallVec<[PartitionId; 8]> {
+pub(crate) fn decode_partitions(bytes: &[u8]) -> SmallVec<PartitionId, 8> {
     bytes.as_chunks().0.iter().map(|id| PartitionId(u16::from_le_bytes(*id))).collect()
 }
 

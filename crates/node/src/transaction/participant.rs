@@ -62,7 +62,7 @@ struct Wanted<'a> {
 /// A step and its progress.
 pub(crate) struct Step {
     pub(crate) header: Header,
-    pub(crate) routes: SmallVec<[Route; 1]>,
+    pub(crate) routes: SmallVec<Route, 1>,
     /// The worker and the link that it came over.
     pub(crate) link: Option<(u16, SlabId)>,
     /// The number of its client on a link. Only a woken client's matters, whose attempt has its own step.
@@ -70,7 +70,7 @@ pub(crate) struct Step {
     /// Bytes of its operations that have been run.
     done_bytes: usize,
     /// What it has read without locks, with the database.
-    unlocked: SmallVec<[(Lock, u8); 4]>,
+    unlocked: SmallVec<(Lock, u8), 4>,
     /// Whether the current operation is a write.
     is_write: bool,
     /// Whether it is a plain SET, for which the former state of its key does not matter.
@@ -94,7 +94,7 @@ pub(crate) struct Step {
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,
     /// The nanoseconds of each operation that has run.
-    times: SmallVec<[[u8; 8]; 4]>,
+    times: SmallVec<[u8; 8], 4>,
     /// The partition in which it has staged a part.
     staged_in: Option<Route>,
     pub(crate) shortage: room::Shortage,
@@ -110,7 +110,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    pub(crate) fn new(header: Header, routes: SmallVec<[Route; 1]>, link: Option<(u16, SlabId)>) -> Step {
+    pub(crate) fn new(header: Header, routes: SmallVec<Route, 1>, link: Option<(u16, SlabId)>) -> Step {
         Step {
             header,
             routes,
@@ -349,7 +349,7 @@ impl Executor<'_> {
         step: &Step,
         command: &Command,
         args: Args<'k>,
-        locks: &mut SmallVec<[Wanted<'k>; 4]>,
+        locks: &mut SmallVec<Wanted<'k>, 4>,
     ) -> Vec<PartitionId> {
         let mut foreign = Vec::new();
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
@@ -379,7 +379,7 @@ impl Executor<'_> {
         copies: Option<&[u8]>,
     ) -> Result<(), Stop> {
         let run = run_of(operation, command).ok_or(UNAVAILABLE)?;
-        let mut locks = SmallVec::<[Wanted<'_>; 4]>::new();
+        let mut locks = SmallVec::<Wanted<'_>, 4>::new();
         let foreign = self.find_locks(step, command, args, &mut locks);
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);

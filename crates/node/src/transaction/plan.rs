@@ -57,7 +57,7 @@ pub(crate) enum Answer {
     Known(Vec<u8>),
     Result(Slot),
     /// For [`Merge::PerKey`], with the places of each result's elements.
-    Merged(Merge, SmallVec<[Slot; 4]>, Vec<Vec<usize>>),
+    Merged(Merge, SmallVec<Slot, 4>, Vec<Vec<usize>>),
     /// Arrays or maps that are joined, or the reply if all are empty.
     Joined(Vec<Slot>, Vec<u8>),
     Scan(ScanPlan, Vec<Slot>),
@@ -169,7 +169,7 @@ impl Planner<'_> {
     }
 
     /// The participant of each partition.
-    fn include(&mut self, partitions: &[PartitionId]) -> SmallVec<[usize; 4]> {
+    fn include(&mut self, partitions: &[PartitionId]) -> SmallVec<usize, 4> {
         partitions.iter().map(|partition| self.rounds.include(self.routing, *partition)).collect()
     }
 
@@ -220,7 +220,7 @@ impl Planner<'_> {
         let mut places = Vec::new();
         for participant in 0..self.rounds.participants.len() {
             let own = || (0..participants.len()).filter(|place| participants[*place] == participant);
-            let mut argv: SmallVec<[&[u8]; 16]> = SmallVec::from_elem(args.name(), 1);
+            let mut argv: SmallVec<&[u8], 16> = SmallVec::inline([args.name()]);
             own().for_each(|place| argv.extend(args.tail(1 + place * group).iter().take(group).copied()));
             if argv.len() > 1 {
                 slots.push(self.run(participant, Action::Run, &argv));
@@ -270,7 +270,7 @@ impl Planner<'_> {
 }
 
 /// The partition of each key of a command.
-fn partitions_of(routing: &Routing, db: u8, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+fn partitions_of(routing: &Routing, db: u8, command: &Command, args: Args<'_>) -> SmallVec<PartitionId, 4> {
     let keys = command.key_positions(args).filter_map(|at| args.get(at));
     keys.map(|key| routing.layout().partition_of(db, key)).collect()
 }

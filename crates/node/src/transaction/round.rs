@@ -27,10 +27,10 @@ pub(crate) type Slot = usize;
 pub(crate) struct Participant {
     pub(crate) node: NodeId,
     /// Ascending, each under the primary epoch in which it was first used.
-    pub(crate) routes: SmallVec<[Route; 1]>,
+    pub(crate) routes: SmallVec<Route, 1>,
     /// Those of the next round, or of the one in flight.
     operations: Argv,
-    slots: SmallVec<[Awaited; 4]>,
+    slots: SmallVec<Awaited, 4>,
     has_room: bool,
 }
 
@@ -276,7 +276,7 @@ impl Rounds {
     }
 
     /// The participants that take part in a round with this end: in the last one, all.
-    pub(crate) fn addressed(&self, end: End) -> SmallVec<[usize; 4]> {
+    pub(crate) fn addressed(&self, end: End) -> SmallVec<usize, 4> {
         let is_addressed = |at: &usize| end != End::Continue || !self.participants[*at].slots.is_empty();
         (0..self.participants.len()).filter(is_addressed).collect()
     }

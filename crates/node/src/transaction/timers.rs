@@ -26,7 +26,7 @@ impl Spent {
 /// The timers of one attempt.
 #[derive(Default)]
 pub(crate) struct Timers {
-    all: SmallVec<[Spent; 4]>,
+    all: SmallVec<Spent, 4>,
     /// The timer of the command that is being planned.
     pub(crate) current: Timer,
 }

@@ -171,7 +171,7 @@ pub(crate) enum Frame<'a> {
         /// Its id in the cluster, if it is to run exactly once.
         request_id: Option<RequestId>,
         /// Partitions and primary epochs.
-        routes: SmallVec<[Route; 1]>,
+        routes: SmallVec<Route, 1>,
         /// What is asked.
         message: Received<'a>,
     },

@@ -86,7 +86,7 @@ pub(crate) fn translate(env: &Env, connection: &mut Connection, argv: &mut Argv<
         false => env.shared.dialect.translate(argv),
     };
     if let Some(translated) = translated {
-        *argv = Argv::from_slice(&translated);
+        *argv = Argv::from(&*translated);
         return true;
     }
     if let Some(transaction) = &mut connection.transaction {

@@ -131,7 +131,7 @@ fn replicate_partition<'c>(
     if let Some(primary) = state.primary() {
         primary.send_in_parts(piece_bytes);
     }
-    let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();
+    let mut unreachable: SmallVec<NodeId, 4> = SmallVec::new();
     state.send_to_peers(attach, &mut |node, message| {
         let link = outbound.get(&node).and_then(|key| Some((*key, links.get_mut(*key)?)));
         match link {

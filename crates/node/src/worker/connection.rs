@@ -42,7 +42,7 @@ const REPLIES_AVERAGED: usize = 8;
 pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
 
 /// A reply that is not written yet: most are short.
-pub(crate) type PendingReply = SmallVec<[u8; 24]>;
+pub(crate) type PendingReply = SmallVec<u8, 24>;
 
 /// A reply that could not be written at once, or is queued behind one.
 #[derive(Debug)]
@@ -358,8 +358,8 @@ impl Connection {
     pub(crate) fn reply(&mut self, reply: &[u8]) {
         match self.slots.back_mut() {
             None => return self.output.extend_from_slice(reply),
-            Some(Slot::Ready(bytes)) => bytes.extend_from_slice(reply),
-            Some(_) => self.slots.push_back(Slot::Ready(PendingReply::from_slice(reply))),
+            Some(Slot::Ready(bytes)) => bytes.extend_from_slice_copy(reply),
+            Some(_) => self.slots.push_back(Slot::Ready(PendingReply::from(reply))),
         }
         self.slot_bytes += reply.len();
     }
@@ -368,7 +368,7 @@ impl Connection {
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         match self.confirmation.and_then(|number| self.slot(number)) {
             Some(Slot::Gated { reply, .. } | Slot::Ready(reply)) => {
-                reply.extend_from_slice(bytes);
+                reply.extend_from_slice_copy(bytes);
                 self.slot_bytes += bytes.len();
             }
             // The confirmation is a part of the reply to EXEC.
@@ -387,7 +387,7 @@ impl Connection {
 
     /// Opens a slot for a reply that is known but has to wait.
     pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
-        self.gate_owned(PendingReply::from_slice(reply), gates);
+        self.gate_owned(PendingReply::from(reply), gates);
     }
 
     #[inline]
@@ -480,7 +480,7 @@ impl Connection {
             self.output.extend_from_slice(reply);
             self.advance();
         } else {
-            self.fill(number, PendingReply::from_slice(reply), 0);
+            self.fill(number, PendingReply::from(reply), 0);
         }
     }
 
@@ -505,7 +505,7 @@ impl Connection {
             // Only a discarded reply is empty, and stays so (`CLIENT REPLY OFF`).
             let dropped = reply.len();
             let error = if reply.is_empty() { &[] } else { error };
-            *slot = Slot::Ready(PendingReply::from_slice(error));
+            *slot = Slot::Ready(PendingReply::from(error));
             self.slot_bytes = self.slot_bytes - dropped + error.len();
             self.gated -= 1;
         }

@@ -39,7 +39,7 @@ const SHAPES_MAX: usize = 4;
 pub(crate) const FEW_ARGS: usize = protocol::SHAPE_WORDS_MAX;
 
 /// Buffer for the arguments of one command.
-pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
+pub(crate) type Argv<'a> = SmallVec<&'a [u8], 16>;
 
 /// Commands parsed and not yet run.
 #[derive(Default)]
@@ -324,7 +324,7 @@ impl ParsedBatch {
         let source = input.get(step.span.start..).unwrap_or_default();
         match step.argv {
             StepArgs::Shaped(shaped) => {
-                argv.extend_from_slice(shaped.fill(source, &mut [&[]; FEW_ARGS]).unwrap_or_default());
+                argv.extend_from_slice_copy(shaped.fill(source, &mut [&[]; FEW_ARGS]).unwrap_or_default());
             }
             StepArgs::Parsed(index) => {
                 if let Some(parsed) = self.parsed.get(index) {

@@ -54,7 +54,7 @@ pub(crate) struct PeerLinks {
 /// A message sent to another node.
 pub(crate) struct Forward {
     pub(crate) message: Message,
-    pub(crate) routes: SmallVec<[Route; 1]>,
+    pub(crate) routes: SmallVec<Route, 1>,
     pub(crate) reply_to: ReplyTo,
     pub(crate) link: SlabId,
     pub(crate) deadline: Mono,

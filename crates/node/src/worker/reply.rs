@@ -62,7 +62,7 @@ pub(crate) fn deliver(worker: &mut Worker, reply_to: ReplyTo, delivery: Delivery
 
 /// Releases the replies whose commits are done, with one message for each other worker.
 pub(crate) fn release_all(worker: &mut Worker, released: &mut Vec<ReplyTo>, by: ReleasedBy) {
-    let mut elsewhere: SmallVec<[(u16, Deliveries); 4]> = SmallVec::new();
+    let mut elsewhere: SmallVec<(u16, Deliveries), 4> = SmallVec::new();
     for reply_to in released.drain(..) {
         if usize::from(reply_to.worker) == worker.env.index {
             deliver(worker, reply_to, Delivery::Released(by));

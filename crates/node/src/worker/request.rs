@@ -54,7 +54,7 @@ pub(crate) enum Outcome {
     Deferred,
 }
 
-pub(crate) type Routes = SmallVec<[Route; 1]>;
+pub(crate) type Routes = SmallVec<Route, 1>;
 
 impl Meta<'_> {
     pub(crate) fn request(&self, args: Args<'_>) -> Request {
@@ -92,23 +92,23 @@ pub(crate) fn partitions_of(
     command: &Command,
     args: Args<'_>,
     meta: &Meta<'_>,
-) -> Option<SmallVec<[PartitionId; 2]>> {
+) -> Option<SmallVec<PartitionId, 2>> {
     if env.routing.partitions() == 0 {
         return None;
     }
     if !meta.partitions.is_empty() {
-        return Some(SmallVec::from_slice(meta.partitions));
+        return Some(SmallVec::from(meta.partitions));
     }
     if let (Scope::Keys, [location]) = (meta.scope, meta.locations)
         && (command.is_single_key_fast() || matches!(command.run, Run::Script(_)))
     {
-        return Some(SmallVec::from_slice(&[location.partition]));
+        return Some(SmallVec::from(&[location.partition]));
     }
     let layout = env.routing.layout();
     if let Some(home) = layout.home(meta.db) {
         return Some(SmallVec::from_iter([home]));
     }
-    let mut partitions: SmallVec<[PartitionId; 2]> = match meta.scope {
+    let mut partitions: SmallVec<PartitionId, 2> = match meta.scope {
         Scope::Watch => SmallVec::from_iter([layout.partition_of(meta.db, args.at(1))]),
         _ => command
             .key_positions(args)

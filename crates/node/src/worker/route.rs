@@ -187,7 +187,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
         (Owner::Connection(_), Destination::Split) if meta.scope == Scope::Keys => {
             match worker.transactions.contended.home_of(&worker.env, meta.db, command, args) {
                 Some(home) => {
-                    partitions = SmallVec::from_slice(&[home]);
+                    partitions = SmallVec::from(&[home]);
                     worker.env.routing.destination(&partitions)
                 }
                 None => Destination::Split,
@@ -196,7 +196,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
         (_, destination) => destination,
     };
     let routes = |env: &Env| match partitions[..] {
-        [id] => Routes::from_buf([env.routing.route(id)]),
+        [id] => Routes::inline([env.routing.route(id)]),
         _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
     };
     match destination {
@@ -270,8 +270,7 @@ fn run_here_for(
         }
         Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
             out.truncate(mark);
-            let forwarded =
-                worker.queues.request_id.take().map(|id| Box::new((id, Routes::from_slice(routes))));
+            let forwarded = worker.queues.request_id.take().map(|id| Box::new((id, Routes::from(routes))));
             let hints =
                 Hints { refusal: Some(refusal), forwarded, client_number: client_tag, ..Hints::default() };
             Ok(worker.transaction_runner().begin_transaction(call, hints, out))

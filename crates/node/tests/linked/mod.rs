@@ -58,8 +58,8 @@ impl Linked {
                 linked.link(from, to);
             }
         }
-        for node in 0..nodes {
-            linked.workers[node].receive_mail();
+        for worker in &mut linked.workers {
+            worker.receive_mail();
         }
         linked.until_quiet();
         linked

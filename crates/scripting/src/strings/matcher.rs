@@ -45,7 +45,7 @@ pub(super) struct Matcher<'a> {
     line: &'a Line,
     source: &'a [u8],
     pattern: &'a [u8],
-    captures: SmallVec<[Capture; 4]>,
+    captures: SmallVec<Capture, 4>,
     depth: usize,
     steps: u32,
 }

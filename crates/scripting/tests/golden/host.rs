@@ -196,7 +196,9 @@ impl MemoryHost {
                 items.len() as i64
             }
             ("hset", Content::Hash(fields)) => words[1..]
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .filter(|pair| fields.insert(pair[0].to_vec(), pair[1].to_vec()).is_none())
                 .count() as i64,
             ("sadd", Content::Set(members)) => {

@@ -81,6 +81,7 @@ const MIXES: &[(&str, &[Fault])] = {
     };
     &[
         ("none", &[Start]),
+        ("coordinators", &[KillShort, Start]),
         (
             "all",
             &[
@@ -476,12 +477,16 @@ mod tests {
     #[test]
     fn a_leader_that_was_cut_off_fails_over_no_healthy_node() {
         let nodes = 3;
-        for seed in 0..2 {
+        for (seed, is_one_way) in [(0, false), (1, false), (0, true), (1, true)] {
             let mut world = World::new(Setup { nodes, clients: 0, ..Setup::of_seed(seed, nodes) });
             world.start_missing(nodes);
             world.until(Duration::from_secs(5), |_| false);
             assert_eq!(world.invariants.newest.members.len(), nodes);
-            (0..nodes).for_each(|node| world.isolate(node));
+            let leads = |it: &crate::machine::Machine| it.process.iter().any(|it| it.control.leads());
+            let leader = world.machines.iter().position(leads).expect("the cluster has formed");
+            // While the others hear it, they elect nobody else.
+            (0..nodes)
+                .for_each(|node| if is_one_way { world.cut(node, leader) } else { world.isolate(node) });
             // A proposal would stay in the leader's log, and could be committed after the repair.
             assert!(!world.until(Duration::from_secs(5), |world| world.is_changing()), "seed {seed}");
             world.repair_all();

@@ -208,7 +208,8 @@ impl World {
             let (place, key, bytes) = connection.take_outgoing();
             let is_request = !bytes.is_empty();
             self.deliver(place, key, bytes);
-            if is_request {
+            // Publishers send far fewer requests, and would never meet that fault.
+            if is_request && !self.setup.has_subscribers {
                 self.kill_if_next(place.node);
             }
         }

@@ -135,7 +135,11 @@ impl World {
         publisher.transactions_left -= 1;
         (publisher.awaited, publisher.sent_at) = (pipeline.len(), self.now);
         self.deliver(place, key, encoded(&pipeline));
-        self.kill_if_next(place.node);
+        if self.kills_next {
+            // Within the few round trips of the transaction.
+            let at = self.now + self.draw(self.setup.distance * 6);
+            self.plan(at, Event::KillShort(place.node));
+        }
     }
 
     /// Bytes have come back on a connection, perhaps of one of these clients, and it may have been closed.

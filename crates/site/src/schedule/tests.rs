@@ -81,7 +81,7 @@ impl World {
             Action::Save(draft) => {
                 self.saves += 1;
                 self.history += u64::from(std::mem::take(&mut self.loses_keys_during_save));
-                let name = Some(draft.name(self.history, &self.site, self.keys)).filter(|_| self.can_save);
+                let name = self.can_save.then_some(draft.name(self.history, &self.site, self.keys));
                 self.files.extend(name);
                 Event::Saved(name.ok_or_else(|| "disk full".to_owned()))
             }

@@ -36,7 +36,7 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
     let mut pause = RETRY_PAUSES[0];
     cx.progress.is_behind.set(false);
     cx.progress.has_source_stopped.set(false);
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         let site = cx.site();
         let others = site.source_nodes.iter().filter(|it| **it != link.source);
         let places: Vec<&Address> = std::iter::once(&link.source).chain(others).collect();

@@ -25,7 +25,7 @@ const FED_WITHIN: Duration = Duration::from_secs(1);
 const ABSENT_SECONDS_MAX: u64 = 30 * 24 * 60 * 60;
 
 pub(super) async fn run(cx: Rc<Context>) {
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         for peer in &cx.site().peers {
             if let Err(error) = look_for(&cx, peer, turn).await {
                 tracing::debug!(cluster = peer.cluster, "the other site was not greeted: {error:#}");

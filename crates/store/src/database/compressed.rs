@@ -28,7 +28,7 @@ const LINE_DICTIONARIES: usize = 4;
 #[repr(align(64))]
 pub(super) struct CompressedValues {
     /// By number, with the count of its values. `None` is compression without a dictionary.
-    dictionaries: SmallVec<[(Option<Arc<Dictionary>>, u64); 1]>,
+    dictionaries: SmallVec<(Option<Arc<Dictionary>>, u64), 1>,
     pub(super) totals: CompressedTotals,
     pub(super) hot: HotValues,
     pub(super) queue: Option<Box<WrittenValues>>,
@@ -79,7 +79,7 @@ impl CompressedValues {
         let number = known.or_else(|| all.iter().position(|(_, values)| *values == 0)).unwrap_or(all.len());
         stored[0] = u8::try_from(number).ok()?;
         if known.is_none() {
-            if number == all.inline_size() && !all.spilled() {
+            if number == all.capacity() && !all.spilled() {
                 all.grow(LINE_DICTIONARIES);
             }
             all.resize(all.len().max(number + 1), (None, 0));

@@ -282,7 +282,7 @@ fn batches(
 
 fn push(out: &mut ElementsBuilder, numbers: &[u64]) {
     let mut bytes = [0; 56];
-    for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {
+    for (place, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
         place.copy_from_slice(&number.to_le_bytes());
     }
     out.push(&bytes[..numbers.len() * 8]);

@@ -119,7 +119,7 @@ impl Shared {
             0 => format!("caught up: {target} is in sync with {source}. To switch over"),
             _ => format!("incomplete: {target} follows {source} but lacks what it refused. To switch anyway"),
         };
-        process::console::print(&format!(
+        process::console::inform(&format!(
             "{verdict}, stop writes to the source, interrupt this command (Ctrl-C), and point the \
              application at {target} once the command has exited.\n"
         ));

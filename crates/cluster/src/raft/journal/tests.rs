@@ -5,8 +5,8 @@ use super::*;
 use crate::AgreedUpdate;
 use stdx::planted::fails_with;
 
-fn entry(index: u64) -> Entry<TypeConfig> {
-    let log_id = LogId::new(CommittedLeaderId::new(3, 1), index);
+fn entry(index: u64) -> Entry {
+    let log_id = LogId::new(LeaderId { term: 3, node_id: 1 }, index);
     let command = MapCommand::Leave { node: stdx::NodeId(index) };
     Entry { log_id, payload: EntryPayload::Normal(command) }
 }
@@ -28,7 +28,7 @@ async fn what_is_written_is_there_after_a_restart() {
     journal.save_vote(&Vote::new(3, 1)).await.expect("written");
     journal.write((1..=9).map(|i| Record::Entry(entry(i))).collect(), false).await.expect("written");
     journal.save_committed(Some(entry(5).log_id)).await.expect("remembered");
-    journal.truncate(entry(8).log_id).await.expect("written");
+    journal.truncate_after(Some(entry(7).log_id)).await.expect("written");
     assert_eq!(disk.load().expect("memory").len(), 1 + 1 + 9 + 2);
     journal.save_snapshot(snapshot(3)).await.expect("written");
     journal.purge(entry(3).log_id).await.expect("written");

@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use store::json::{Entries, Json};
 
 /// The positions that lead from the root to a value.
-pub(super) type Positions = SmallVec<[u32; 4]>;
+pub(super) type Positions = SmallVec<u32, 4>;
 
 /// What it costs to keep a match for reading, and for writing. These bound the memory of a command.
 const SELECTED_STEPS: usize = 16;
@@ -39,7 +39,7 @@ pub struct Path<'a> {
 struct Segment<'a> {
     /// `..`: the selectors apply to the value and to all below it.
     descends: bool,
-    selectors: SmallVec<[Selector<'a>; 1]>,
+    selectors: SmallVec<Selector<'a>, 1>,
 }
 
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl<'p> Path<'p> {
         &'a self,
         root: Json<'a>,
         work: &mut Work,
-    ) -> Result<SmallVec<[Json<'a>; 1]>, CommandError> {
+    ) -> Result<SmallVec<Json<'a>, 1>, CommandError> {
         Selection::new(root, work).values(&self.segments, root, SELECTED_STEPS)
     }
 

@@ -10,7 +10,7 @@ mod filter;
 
 use super::{Child, Segment, Selector, is_legacy};
 use crate::error::{CommandError, Outcome};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 
 const PATH_BYTES_MAX: usize = 256 * 1024;
@@ -95,10 +95,10 @@ impl<'a> Parser<'a> {
     /// A segment after its dots.
     fn segment(&mut self, descends: bool) -> Outcome<Segment<'a>> {
         if self.eat("*") {
-            return Ok(Segment { descends, selectors: smallvec![Selector::All] });
+            return Ok(Segment { descends, selectors: SmallVec::inline([Selector::All]) });
         }
         if self.eat("[") {
-            let mut segment = Segment { descends, selectors: smallvec![self.selector()?] };
+            let mut segment = Segment { descends, selectors: SmallVec::inline([self.selector()?]) };
             while self.eat(",") {
                 segment.selectors.push(self.selector()?);
             }
@@ -106,7 +106,10 @@ impl<'a> Parser<'a> {
         }
         match self.take_while(|c| c.is_ascii_alphanumeric() || !c.is_ascii() || NAME_SIGNS.contains(c)) {
             "" => Err(self.expected("a name, '*' or '['")),
-            name => Ok(Segment { descends, selectors: smallvec![Selector::Child(Child::Name(name.into()))] }),
+            name => Ok(Segment {
+                descends,
+                selectors: SmallVec::inline([Selector::Child(Child::Name(name.into()))]),
+            }),
         }
     }
 

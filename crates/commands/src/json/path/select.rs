@@ -14,7 +14,7 @@ const LEVELS_MAX: usize = 2 * DEPTH_MAX;
 const SAMPLED_ENTRIES: usize = 8;
 const SAMPLED_STEPS_MIN: usize = 1_000;
 
-pub(super) type Values<'a> = SmallVec<[Json<'a>; 1]>;
+pub(super) type Values<'a> = SmallVec<Json<'a>, 1>;
 type Visit<'a, 'v> = dyn FnMut(Json<'a>, Option<&Place<'a, '_>>, &mut Work) -> Outcome<()> + 'v;
 /// Takes the position, name and value of an entry.
 type Enter<'a, 'e, S> = dyn FnMut(&mut S, usize, (&'a [u8], Json<'a>)) -> Outcome<()> + 'e;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{accepted, members, nothing};
 use crate::cli::watch::PERIOD;
 use net::admin_client::AdminClient;
-use process::console::print;
+use process::console::inform;
 
 /// Drains the node with this name or id. Interrupting the command stops the wait, not the drain.
 pub(super) fn run(client: &AdminClient, node: &str) -> Result<String> {
@@ -33,7 +33,7 @@ pub(super) fn run(client: &AdminClient, node: &str) -> Result<String> {
             ));
         }
         if last.replace(left) != Some(left) {
-            print(&format!("{node} holds {left} partitions\n"));
+            inform(&format!("{node} holds {left} partitions\n"));
         }
         sleep(PERIOD);
     }

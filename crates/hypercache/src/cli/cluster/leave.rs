@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{accepted, kubernetes, members, nothing};
 use crate::cli::watch::PERIOD;
 use net::admin_client::{AdminClient, ClientError};
-use process::console::print;
+use process::console::inform;
 
 /// Polls allowed while peers still list a node that has exited, or a node that has left still answers.
 const LOOKS_MAX: usize = 5;
@@ -54,7 +54,7 @@ pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
     }
     let id = &status["id"];
     accepted(client.post("/api/cluster/leave", &nothing()))?;
-    print("the node is handing over its partitions\n");
+    inform("the node is handing over its partitions\n");
     // A crash ends it too, and a supervisor may restart it: only its peers can confirm that it has left.
     let others = members(&status).iter().filter(|member| member["id"] != *id);
     let others: Vec<AdminClient> =
@@ -79,7 +79,7 @@ pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
 
 /// The peers' HTTPS ports and the names in their certificates are unknown, so the node itself confirms.
 fn leave_over_https(client: &AdminClient) -> Result<&'static str> {
-    print("waiting for the node to hand over its partitions\n");
+    inform("waiting for the node to hand over its partitions\n");
     let answer = client.with_timeout(HANDOVER_MAX).post("/api/cluster/leave?wait=true", &nothing());
     if let Err(ClientError::Io(error)) = &answer {
         bail!("the node has not confirmed the handover ({error}): see `cluster status` at another node");

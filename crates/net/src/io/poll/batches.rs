@@ -54,7 +54,7 @@ impl Loop {
         let mut sent = [0; BATCH_MAX];
         let Some(aio) = &mut self.aio else { return sent };
         // The worker lends one output at a time. A socket listed twice has nothing left the second time.
-        let mut taken: SmallVec<[(usize, Vec<u8>); BATCH_MAX]> = SmallVec::new();
+        let mut taken: SmallVec<(usize, Vec<u8>), BATCH_MAX> = SmallVec::new();
         for (at, index) in indexes.iter().enumerate() {
             let socket = self.sockets.get(*index).filter(|socket| socket.sealed.is_none() && !socket.full);
             socket.iter().for_each(|socket| self.core.send_shared(socket.place, &socket.stream));

@@ -175,7 +175,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let (mut states, placed) = if let Some(location) = self.location_of(command, args) {
             let state = (location.partition, self.reached.one(location.partition)?);
             (
-                SmallVec::from_buf([state]),
+                SmallVec::inline([state]),
                 Some(Placed { key: args.at(1), locator: location.locator, access: 0 }),
             )
         } else {
@@ -215,7 +215,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     }
 
     /// Locks the partitions that a command needs, and returns them.
-    fn reach_keys(&mut self, command: &Command, args: Args<'_>) -> Option<SmallVec<[PartitionId; 2]>> {
+    fn reach_keys(&mut self, command: &Command, args: Args<'_>) -> Option<SmallVec<PartitionId, 2>> {
         let mut ids = SmallVec::new();
         command.add_partitions(args, self.executor.layout, self.executor.db, &mut ids);
         if ids.is_empty() {

@@ -13,7 +13,7 @@ use stdx::PartitionId;
 pub(crate) struct LockSet<'a> {
     pub(crate) locked: Locked<'a>,
     /// Ascending.
-    routes: SmallVec<[Route; 2]>,
+    routes: SmallVec<Route, 2>,
     /// While an undo log is kept: the pending output from before it began.
     before: Option<Untold>,
     pub(super) time: ScriptTime,
@@ -27,7 +27,7 @@ struct Untold {
 
 impl LockSet<'_> {
     /// All of them.
-    pub(crate) fn all(&mut self) -> SmallVec<[LockedState<'_>; 1]> {
+    pub(crate) fn all(&mut self) -> SmallVec<LockedState<'_>, 1> {
         self.locked.states(&self.routes)
     }
 
@@ -42,12 +42,12 @@ impl LockSet<'_> {
     }
 
     /// Those among `ids`.
-    pub(crate) fn some(&mut self, ids: &[PartitionId]) -> SmallVec<[LockedState<'_>; 1]> {
-        let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::from_slice(ids);
+    pub(crate) fn some(&mut self, ids: &[PartitionId]) -> SmallVec<LockedState<'_>, 1> {
+        let mut ids: SmallVec<PartitionId, 2> = SmallVec::from(ids);
         ids.sort_unstable();
         ids.dedup();
         let at = |id: &PartitionId| self.routes.binary_search_by_key(id, |route| route.partition).ok();
-        let routes: SmallVec<[Route; 2]> = ids.iter().filter_map(at).map(|at| self.routes[at]).collect();
+        let routes: SmallVec<Route, 2> = ids.iter().filter_map(at).map(|at| self.routes[at]).collect();
         self.locked.states(&routes)
     }
 
@@ -69,7 +69,7 @@ impl<'a> Executor<'a> {
         });
         drop(states);
         let time = if is_undoable { self.begin_script_time() } else { ScriptTime::default() };
-        Ok(LockSet { locked, routes: SmallVec::from_slice(routes), before, time })
+        Ok(LockSet { locked, routes: SmallVec::from(routes), before, time })
     }
 
     /// Keeps the commands' changes if they `have_ended` and fit in one step; otherwise undoes them.

@@ -152,7 +152,7 @@ pub(crate) struct Suspended {
     pub(crate) nanos: u64,
     pub(crate) verdict: Verdict,
     /// The digest, or the name of the function, and whether it is one.
-    name: (SmallVec<[u8; 40]>, bool),
+    name: (SmallVec<u8, 40>, bool),
     /// Its id for SCRIPT KILL.
     shown: Option<u64>,
 }

@@ -15,7 +15,7 @@ pub(super) struct ScriptTime {
     /// What `TIME` answers, once it was asked.
     read_us: Option<u64>,
     /// The partitions that were locked on demand: other workers could use them meanwhile.
-    reached: SmallVec<[PartitionId; 2]>,
+    reached: SmallVec<PartitionId, 2>,
     /// How many of them `read_us` has taken into account.
     reached_before_read: usize,
 }

@@ -133,9 +133,9 @@ pub(crate) fn begin_feed(
     let after = env.shared.followers.with_follower(follower, |known| {
         (known.client, known.stored) = (Some((session.id, address)), 0);
         let after = if options.standby.is_some() {
-            Some(vec![offset?]).filter(|_| {
-                args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.cuts.present())
-            })
+            let is_known =
+                args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.cuts.present());
+            is_known.then_some(vec![offset?])
         } else {
             known.offsets.retain(|(end, _)| Some(*end) == offset && args.at(1) == known.replid.as_bytes());
             known.offsets.back().map(|(_, cuts)| cuts.clone())

@@ -33,7 +33,7 @@ impl Observer {
         env: &mut Env,
         mut client: Client<'_>,
         batch: &Batch<'_>,
-        nth: impl Fn(usize) -> (&'static Command, SmallVec<[&'a [u8]; 16]>),
+        nth: impl Fn(usize) -> (&'static Command, SmallVec<&'a [u8], 16>),
     ) {
         let Batch { input, commands, waiting, .. } = *batch;
         let times = Times::new(client.timeline.arrived, batch.started, env.now);
@@ -77,7 +77,7 @@ impl Observer {
 pub(crate) struct Tally {
     /// The command that ran last. Most batches have no other.
     last: Count,
-    earlier: SmallVec<[Count; 4]>,
+    earlier: SmallVec<Count, 4>,
 }
 
 #[derive(Clone, Copy, Default)]

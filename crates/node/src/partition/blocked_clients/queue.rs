@@ -55,7 +55,7 @@ pub(super) struct Queue {
     reserved: usize,
     exclusive: usize,
     /// Workers with commands that wait for the reservations.
-    held_workers: SmallVec<[u16; 2]>,
+    held_workers: SmallVec<u16, 2>,
     held_pushes: u32,
     /// The elements of the key at its last change or poll, while any are reserved.
     len: usize,

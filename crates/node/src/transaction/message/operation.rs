@@ -130,7 +130,7 @@ impl Operation {
     }
 
     /// Decodes the next operation and its arguments, of which there is at least one.
-    pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
+    pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<&'a [u8], 8>)> {
         let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
         let [
             is_exclusive,
@@ -156,7 +156,7 @@ impl Operation {
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
-        let arguments: SmallVec<[&[u8]; 8]> = argv.take(count).collect();
+        let arguments: SmallVec<&[u8], 8> = argv.take(count).collect();
         (count > 0 && arguments.len() == count).then_some((operation, arguments))
     }
 }

@@ -23,7 +23,7 @@ impl Executor<'_> {
         mode: Mode,
         body: impl FnOnce(&mut Self, &mut [LockedState<'_>], &mut Vec<u8>),
     ) -> Result<(), Stop> {
-        let routes: Option<SmallVec<[Route; 2]>> = locks.iter().map(|it| step.route(it.lock.0)).collect();
+        let routes: Option<SmallVec<Route, 2>> = locks.iter().map(|it| step.route(it.lock.0)).collect();
         let mut routes = routes.ok_or(UNAVAILABLE)?;
         routes.sort_unstable_by_key(|route| route.partition);
         routes.dedup();

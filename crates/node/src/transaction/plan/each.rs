@@ -197,7 +197,7 @@ impl Each {
     }
 
     fn count_keys(&self, planner: &mut Planner<'_>, part: &Argv) -> Slot {
-        let argv: SmallVec<[&[u8]; 16]> = part.iter().collect();
+        let argv: SmallVec<&[u8], 16> = part.iter().collect();
         let mut exists: Vec<&[u8]> = vec![b"exists"];
         exists.extend(self.command.key_positions(Args::new(&argv)).map(|at| argv[at]));
         let participant = self.participant(planner, &argv);
@@ -205,7 +205,7 @@ impl Each {
     }
 
     fn run(&self, planner: &mut Planner<'_>, part: &Argv, action: Action) -> Slot {
-        let argv: SmallVec<[&[u8]; 16]> = part.iter().collect();
+        let argv: SmallVec<&[u8], 16> = part.iter().collect();
         let participant = self.participant(planner, &argv);
         planner.run(participant, action, &argv)
     }

@@ -32,7 +32,7 @@ pub(super) enum Outcome {
 }
 
 impl Logged {
-    pub(super) fn decode(&self) -> (Operation, SmallVec<[&[u8]; 8]>) {
+    pub(super) fn decode(&self) -> (Operation, SmallVec<&[u8], 8>) {
         Operation::decode(&mut ArgvIter { bytes: &self.encoded }).expect("this node has encoded it")
     }
 

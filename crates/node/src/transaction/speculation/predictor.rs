@@ -72,7 +72,7 @@ pub(super) struct Parsed<'a> {
     pub(super) command: &'static Command,
     pub(super) args: Args<'a>,
     /// Each with its hash.
-    pub(super) keys: SmallVec<[(&'a [u8], u64); 2]>,
+    pub(super) keys: SmallVec<(&'a [u8], u64), 2>,
     pub(super) writes: bool,
 }
 
@@ -180,7 +180,7 @@ impl Predictor {
 
     /// Whether these operations of the former run, if they came next, would find their keys as they did then.
     pub(super) fn finds_the_same<'a>(&self, mut all: impl Iterator<Item = &'a Logged>) -> bool {
-        let mut checked = SmallVec::<[u64; 16]>::new();
+        let mut checked = SmallVec::<u64, 16>::new();
         all.all(|logged| {
             let (operation, arguments) = logged.decode();
             let parsed = Parsed::new(operation, &arguments, self.seed);

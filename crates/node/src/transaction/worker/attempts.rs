@@ -311,7 +311,7 @@ impl TransactionRunner<'_> {
         for (part, at) in addressed.into_iter().enumerate() {
             let participant = &group.attempt.rounds.participants[at];
             let node = participant.node;
-            let routes = smallvec::SmallVec::from_slice(&participant.routes);
+            let routes = smallvec::SmallVec::from(participant.routes.as_slice());
             let is_counted = group.is_counted_at(node);
             let argv = group.attempt.rounds.step(at, Header { is_counted, ..header });
             if end == End::Unlocked {

@@ -66,7 +66,7 @@ pub(crate) enum Speculating {
 pub(crate) struct Attempt {
     pub(crate) id: TransactionId,
     /// That of each request, for the rounds within this node.
-    pub(crate) clients: SmallVec<[ReplyTo; 1]>,
+    pub(crate) clients: SmallVec<ReplyTo, 1>,
     /// When it began or, if it began with rounds that only took locks, when those ended.
     pub(crate) began_at: Mono,
     /// `began_at` in microseconds of the wall clock.
@@ -136,7 +136,7 @@ pub(crate) struct Group {
     /// See [`Refused::NeedsParts`](crate::transaction::message::Refused::NeedsParts).
     pub(crate) needs_parts: bool,
     /// The nodes that were asked to read without locks, and have not been heard to refuse.
-    pub(crate) counted_at: SmallVec<[NodeId; 4]>,
+    pub(crate) counted_at: SmallVec<NodeId, 4>,
     /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
     pub(crate) conflict: Option<Conflict>,
     /// That lock has aborted it twice in a row, so a shared one is not enough: removing an expired key is a write.
@@ -151,9 +151,9 @@ pub(crate) struct Group {
     /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
-    pub(crate) keys: SmallVec<[u64; 4]>,
+    pub(crate) keys: SmallVec<u64, 4>,
     /// Transactions that start when it ends.
-    pub(crate) successors: SmallVec<[SlabId; 1]>,
+    pub(crate) successors: SmallVec<SlabId, 1>,
     /// How many transactions have it as a successor.
     pub(crate) predecessors: u32,
     /// Its place among those of its worker. It waits only for earlier ones, so there is no cycle.

@@ -105,7 +105,7 @@ pub(crate) struct Progress {
     /// Watched keys are being compared.
     pub(crate) comparisons: Vec<Slot>,
     /// The answers of the statements that are fully planned.
-    pub(crate) answers: SmallVec<[Answer; 1]>,
+    pub(crate) answers: SmallVec<Answer, 1>,
     /// The next statement, if it has begun.
     pub(crate) plan: Option<Plan>,
     pub(crate) script: Option<Box<Script>>,
@@ -125,7 +125,7 @@ impl Progress {
 
 impl Statement {
     #[inline(always)]
-    pub(crate) fn arguments(&self) -> SmallVec<[&[u8]; 16]> {
+    pub(crate) fn arguments(&self) -> SmallVec<&[u8], 16> {
         self.argv.slices()
     }
 

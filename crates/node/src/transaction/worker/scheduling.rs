@@ -22,7 +22,7 @@ const SHARED_WAIT_FACTOR: u32 = 20;
 const GROUPS_MAX: usize = 100_000;
 const TOO_MANY: &str = "TRYAGAIN Too many transactions are under way at this node";
 
-type Hashes = SmallVec<[u64; 16]>;
+type Hashes = SmallVec<u64, 16>;
 
 /// What is known of a request that becomes a transaction.
 #[derive(Default)]
@@ -124,7 +124,7 @@ impl Transactions {
     pub(super) fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
         let is_apart = member.goes_first() || member.pipelined.is_some();
         let keys = if is_apart { SmallVec::new() } else { keys_of(env, &member) };
-        let mut others: SmallVec<[SlabId; 4]> =
+        let mut others: SmallVec<SlabId, 4> =
             keys.iter().filter_map(|key| self.by_key.get(key).copied()).collect();
         others.sort_unstable_by_key(|key| self.group(*key).map(|group| group.number));
         others.dedup();

@@ -41,7 +41,12 @@ impl TransactionRunner<'_> {
             let argv = header.message();
             let reply_to = self.env.reply_to(Owner::FanOut(op), part);
             self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
-            self.send_message(participant.node, SmallVec::from_slice(&participant.routes), argv, reply_to);
+            self.send_message(
+                participant.node,
+                SmallVec::from(participant.routes.as_slice()),
+                argv,
+                reply_to,
+            );
         }
     }
 
@@ -86,7 +91,7 @@ impl TransactionRunner<'_> {
     pub(super) fn send_message(
         &mut self,
         node: NodeId,
-        routes: SmallVec<[Route; 1]>,
+        routes: SmallVec<Route, 1>,
         argv: Argv,
         reply_to: ReplyTo,
     ) {

@@ -42,11 +42,11 @@ const MGET: &[u8] = b"MGET";
 pub(super) struct SplitRead {
     pub(super) member: Member,
     /// For each key, the part that has its value: 0 is `own`, and the other nodes follow.
-    sources: SmallVec<[u8; FEW_KEYS]>,
+    sources: SmallVec<u8, FEW_KEYS>,
     /// The response of this node.
     own: Vec<u8>,
     /// The other nodes, with their links.
-    others: SmallVec<[(NodeId, SlabId); 4]>,
+    others: SmallVec<(NodeId, SlabId), 4>,
     stores_version: u64,
 }
 
@@ -65,8 +65,8 @@ impl TransactionRunner<'_> {
         {
             return None;
         }
-        let mut others = SmallVec::<[(NodeId, SlabId); 4]>::new();
-        let mut sources = SmallVec::<[u8; FEW_KEYS]>::new();
+        let mut others = SmallVec::<(NodeId, SlabId), 4>::new();
+        let mut sources = SmallVec::<u8, FEW_KEYS>::new();
         for location in meta.locations {
             let node = self.env.routing.primary(location.partition)?;
             let source = match others.iter().position(|(other, _)| *other == node) {
@@ -110,8 +110,8 @@ impl TransactionRunner<'_> {
         operation: Operation,
         keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)>,
     ) -> (Routes, Message) {
-        let mut arguments: SmallVec<[&[u8]; FEW_KEYS]> = SmallVec::from_slice(&[MGET]);
-        let mut partitions: SmallVec<[PartitionId; FEW_KEYS]> = SmallVec::new();
+        let mut arguments: SmallVec<&[u8], FEW_KEYS> = SmallVec::from(&[MGET]);
+        let mut partitions: SmallVec<PartitionId, FEW_KEYS> = SmallVec::new();
         for (key, location) in keys {
             arguments.push(key);
             partitions.push(location.partition);
@@ -149,7 +149,7 @@ impl TransactionRunner<'_> {
 
 impl SplitRead {
     fn reply(&self, env: &Env, responses: &[Vec<u8>]) -> Result<Vec<u8>, Refused> {
-        let mut arrays = SmallVec::<[&[u8]; 8]>::new();
+        let mut arrays = SmallVec::<&[u8], 8>::new();
         let mut unchanged = Duration::MAX;
         for bytes in std::iter::once(&self.own).chain(responses) {
             match response_of(bytes) {
@@ -192,7 +192,7 @@ pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> O
         let (partition, hash) = env.routing.layout().locate(slots, seed, key);
         KeyLocation { db: operation.db, partition, locator: hash.into(), here: true }
     };
-    let mut locations: SmallVec<[KeyLocation; FEW_KEYS]> = keys.iter().map(locate).collect();
+    let mut locations: SmallVec<KeyLocation, FEW_KEYS> = keys.iter().map(locate).collect();
     prefetch_keys(env, &mut locations);
     read_share(env, operation, keys.iter().copied().zip(&locations), |id| {
         Some(routes[routes.binary_search_by_key(&id, |route| route.partition).ok()?].primary_epoch)

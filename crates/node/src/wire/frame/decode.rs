@@ -113,7 +113,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let bits = reader.u8()?;
     let (version, touch) = versions_of(bits);
     let count = reader.u32()? as usize;
-    let mut routes: SmallVec<[Route; 1]> = SmallVec::with_capacity(count.min(reader.bytes.len() / 10));
+    let mut routes: SmallVec<Route, 1> = SmallVec::with_capacity(count.min(reader.bytes.len() / 10));
     for _ in 0..count {
         let route = Route { partition: PartitionId(reader.u16()?), primary_epoch: Epoch(reader.u64()?) };
         // Partitions are locked in this order, each once.

@@ -39,7 +39,7 @@ pub(in crate::wire) fn decode(code: u8, whole: RequestRef<'_>) -> Option<Receive
 
 #[inline(never)]
 fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
-    let arguments: SmallVec<[&[u8]; 16]> = whole.argv().collect();
+    let arguments: SmallVec<&[u8], 16> = whole.argv().collect();
     let message = match (code, &arguments[..]) {
         (code::KEYS_WITH_CALLER, arguments) => {
             let (own, caller) = users::wire::split_off(arguments)?;

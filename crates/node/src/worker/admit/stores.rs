@@ -102,7 +102,7 @@ pub(crate) fn agrees_with_routes(
     let stores = env.routing.map.stores();
     let has_new_rules = (layout.has_closed_prefix() || stores.prefix_rules_changed_at() > 0)
         && !stdx::planted("trust-routes-by-former-prefix-rules");
-    let mut needed: SmallVec<[PartitionId; 8]> = SmallVec::new();
+    let mut needed: SmallVec<PartitionId, 8> = SmallVec::new();
     each_use(meta.scope, meta.db, command, args, |db, command, args| {
         agrees &= layout.closed() != Some(db) && !command.awaits_closed_prefix(args, layout);
         // A script finds the partitions of its calls itself, and may have been sent to the primary of just one key.

@@ -343,7 +343,7 @@ fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest
         let here = partition == request.route.partition;
         KeyLocation { db: request.db, partition, locator: hash.into(), here }
     };
-    let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();
+    let mut locations: SmallVec<KeyLocation, FRAMES_MAX> = requests.iter().map(place).collect();
     if locations.len() > 1 {
         prefetch_keys(&worker.env, &mut locations);
     }
@@ -355,7 +355,7 @@ fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest
             continue;
         }
         let Some(request) = rest.first() else { return };
-        let routes = DeferredRoutes::new(request.era, request.request_id, Routes::from_buf([request.route]));
+        let routes = DeferredRoutes::new(request.era, request.request_id, Routes::inline([request.route]));
         serve_request(worker, key, request.id, routes, Received::Command(request.request()));
         next += 1;
     }

@@ -118,7 +118,7 @@ impl FastPath<'_> {
         requests: &[SingleKeyRequest<'_>],
         locations: &[KeyLocation],
         out: &mut Vec<u8>,
-        replies: &mut SmallVec<[(usize, CommandResult); FRAMES_MAX]>,
+        replies: &mut SmallVec<(usize, CommandResult), FRAMES_MAX>,
     ) -> Option<SharedPart> {
         let first = requests.first()?;
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
@@ -248,7 +248,7 @@ impl FastPath<'_> {
                     let reply = if is_alone {
                         PendingReply::from_vec(std::mem::take(&mut out))
                     } else {
-                        PendingReply::from_slice(reply)
+                        PendingReply::from(reply)
                     };
                     link.gated.insert(request.id, GatedReply { reply, gates: 1, since: self.env.now });
                     if orders_by_commit(self.env) {
@@ -428,7 +428,7 @@ fn run_peer_request<'a>(
             runner.get_or_set(shortcut, request.key, || request.third(), location, primary_epoch, out)?
         }
         _ => {
-            let argv: SmallVec<[&[u8]; 16]> = request.request().argv().collect();
+            let argv: SmallVec<&[u8], 16> = request.request().argv().collect();
             runner.by_context(command, Args::new(&argv), location, primary_epoch, out)?
         }
     };

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use stdx::PartitionId;
 
 /// The connections that have read a key; some may be closed.
-pub(crate) type Readers = SmallVec<[SlabId; 2]>;
+pub(crate) type Readers = SmallVec<SlabId, 2>;
 
 type Keys = HashMap<Box<[u8]>, Readers>;
 

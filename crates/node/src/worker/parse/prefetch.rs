@@ -82,7 +82,7 @@ pub(crate) fn prefetch_keys(env: &Env, locations: &mut [KeyLocation]) {
 
 /// Prefetches the keys of records, as for a pipeline; only speed depends on it.
 pub(crate) fn prefetch_records(env: &Env, messages: &[(PartitionId, Message<'_>)]) {
-    let mut places: SmallVec<[KeyLocation; PREFETCH_KEYS_MAX]> = SmallVec::new();
+    let mut places: SmallVec<KeyLocation, PREFETCH_KEYS_MAX> = SmallVec::new();
     for (partition, message) in messages {
         let Message::Records { records, .. } = message else { continue };
         for (_, effects) in records.iter() {

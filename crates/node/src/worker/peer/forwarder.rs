@@ -14,7 +14,7 @@ use crate::worker::peer::batching::Batching;
 use crate::worker::peer::forwards::tag_of;
 use crate::worker::peer::links::Link;
 use crate::worker::peer::{Forward, PeerLinks};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use stdx::{Mono, NodeId};
@@ -34,7 +34,7 @@ pub(crate) struct Forwarder<'w> {
     /// What is added to the era of each request: see [`frame::tag_of`].
     tag: u64,
     /// Cache of the live links that this batch has used.
-    known: SmallVec<[(NodeId, SlabId); 4]>,
+    known: SmallVec<(NodeId, SlabId), 4>,
     /// Commands sent.
     pub(crate) sent: u64,
 }
@@ -111,7 +111,7 @@ impl Forwarder<'_> {
             argv,
         );
         let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));
-        let routes = smallvec![route];
+        let routes = SmallVec::inline([route]);
         self.forwards.insert(Forward {
             message: request.into(),
             routes,

@@ -120,8 +120,8 @@ fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
 /// Counts the reads that a replica has answered as accesses to the keys here.
 fn count_reads(env: &Env, mut encoded: &[u8]) -> Result<(), Malformed> {
     while !encoded.is_empty() {
-        let mut reads: SmallVec<[Read<'_>; PREFETCHED_MAX]> = SmallVec::new();
-        let mut places: SmallVec<[KeyLocation; PREFETCHED_MAX]> = SmallVec::new();
+        let mut reads: SmallVec<Read<'_>, PREFETCHED_MAX> = SmallVec::new();
+        let mut places: SmallVec<KeyLocation, PREFETCHED_MAX> = SmallVec::new();
         while !encoded.is_empty() && reads.len() < PREFETCHED_MAX {
             let read @ Read { db, partition, key, is_hit } = Read::decode(&mut encoded)?;
             places.push(KeyLocation { db, partition, locator: env.node.hash(key).into(), here: is_hit });

@@ -40,16 +40,12 @@ pub(crate) struct DeferredRoutes {
     pub(crate) since: Mono,
     pub(crate) client: u32,
     pub(crate) request_id: Option<RequestId>,
-    pub(crate) routes: SmallVec<[Route; 1]>,
+    pub(crate) routes: SmallVec<Route, 1>,
 }
 
 impl DeferredRoutes {
     /// `era` as it stands in the frame.
-    pub(crate) fn new(
-        era: u64,
-        request_id: Option<RequestId>,
-        routes: SmallVec<[Route; 1]>,
-    ) -> DeferredRoutes {
+    pub(crate) fn new(era: u64, request_id: Option<RequestId>, routes: SmallVec<Route, 1>) -> DeferredRoutes {
         let (era, client) = frame::split_era(era);
         DeferredRoutes { era, since: Mono::default(), client, request_id, routes }
     }
@@ -211,7 +207,7 @@ impl PeerLinks {
                     link.gated.remove(&id);
                     link.inbox.answered(id);
                 }
-                PendingReply::from_slice(crate::base::errors::unconfirmed(wrote))
+                PendingReply::from(crate::base::errors::unconfirmed(wrote))
             }
             Delivery::Released(by) => {
                 let Some(link) = self.links.get_mut(link_id) else { return };

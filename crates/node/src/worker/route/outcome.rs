@@ -31,7 +31,7 @@ pub(super) fn pending_reply(out: &mut Vec<u8>, mark: usize) -> PendingReply {
     if mark == 0 && out.len() > crate::shared::LARGE_BYTES {
         PendingReply::from_vec(std::mem::take(out))
     } else {
-        PendingReply::from_slice(&out[mark..])
+        PendingReply::from(&out[mark..])
     }
 }
 

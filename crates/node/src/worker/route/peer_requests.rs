@@ -102,7 +102,7 @@ pub(super) fn try_command(
     request: &RequestRef<'_>,
     reply_to: ReplyTo,
 ) -> bool {
-    let argv: SmallVec<[&[u8]; 16]> = request.argv().collect();
+    let argv: SmallVec<&[u8], 16> = request.argv().collect();
     let args = Args::new(&argv);
     let id = reply_to.slot;
     let link = worker.peers.link_mut(link_id);

@@ -296,7 +296,7 @@ fn unreachable_primary(worker: &Worker, message: &Message) -> Option<NodeId> {
 }
 
 /// The live primary, if any, of each partition of a command.
-fn primaries_of(env: &Env, message: &Message) -> Option<SmallVec<[Option<NodeId>; 2]>> {
+fn primaries_of(env: &Env, message: &Message) -> Option<SmallVec<Option<NodeId>, 2>> {
     let request = message.as_command()?;
     let argv = request.argv.slices();
     let args = Args::new(&argv);

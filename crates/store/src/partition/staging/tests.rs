@@ -133,7 +133,7 @@ fn check_snapshot(seed: u64) -> Vec<u8> {
     let (db, key) = &keys[random.below(keys.len() as u64) as usize];
     let mut records = records_of_copy(&primary, *db, key, format!("copy:{seed}").as_bytes());
     records.drain(..records.len() / 2).for_each(|record| replay(&mut primary, &record));
-    let mut staged = Some(Cursor::default()).filter(|_| !stdx::planted("copy-no-staged-value"));
+    let mut staged = (!stdx::planted("copy-no-staged-value")).then(Cursor::default);
     let mut next = Some(Cursor::default());
     let pace = [0.01, 0.1, 0.9][seed as usize % 3];
     while next.is_some() || !records.is_empty() {

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 /// By database.
 #[derive(Default)]
-pub(crate) struct HeldLookups(SmallVec<[(u8, LookupCounts); 1]>);
+pub(crate) struct HeldLookups(SmallVec<(u8, LookupCounts), 1>);
 
 impl HeldLookups {
     pub(crate) fn add(&mut self, db: u8, counts: LookupCounts) {
