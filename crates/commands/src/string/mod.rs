@@ -23,7 +23,7 @@ pub(crate) const ROW: Command =
     Command { categories: Categories::STRING, group: Group::String, ..Command::BLANK };
 
 /// The string that an entry holds, or WRONGTYPE.
-#[inline]
+#[inline(always)]
 pub(crate) fn string_of<'e>(entry: &'e EntryRef<'_>) -> Outcome<StringRef<'e>> {
     match entry.value() {
         ValueRef::String(string) => Ok(string),

@@ -91,7 +91,7 @@ fn decrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// The integer that an entry holds.
-#[inline]
+#[inline(always)]
 pub(super) fn integer_of(entry: &EntryRef<'_>) -> Outcome<i64> {
     let string = string_of(entry)?;
     match string.as_integer() {

@@ -289,7 +289,7 @@ impl ParsedBatch {
     }
 
     /// The arguments of a step, if they fit in `room`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn few_args<'w, 'a>(
         &'a self,
         step: &Step,

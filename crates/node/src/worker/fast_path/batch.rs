@@ -335,11 +335,13 @@ impl<'w> BatchRunner<'w> {
     /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
     #[inline(always)]
     pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
-        drop(self.lock);
-        if !self.commit.garbage.is_empty() {
-            self.commit.garbage.into_iter().for_each(|garbage| self.shared.node.free(garbage));
+        // A reference into `self` would make the compiler copy all of it.
+        let BatchRunner { shared, lock, lookups, commit: CommitContext { garbage, woken, .. }, .. } = self;
+        drop(lock);
+        if !garbage.is_empty() {
+            garbage.into_iter().for_each(|garbage| shared.node.free(garbage));
         }
-        (self.lookups, self.commit.woken)
+        (lookups, woken)
     }
 
     /// Runs one command; `None`, with no side effects, if it cannot take the fast path now.
