@@ -20,7 +20,12 @@ impl Queued {
 
     /// Whether it may need the locks of any key.
     pub(crate) fn waits_for_transactions(&self) -> bool {
-        let has_option = || self.argv.iter().nth(2).is_some_and(|it| !it.is_empty());
-        self.changes_store() || matches!(self.command.run, Run::Search(SearchOp::Drop)) && has_option()
+        self.changes_store() || self.deletes_documents()
+    }
+
+    /// Whether it is `FT.DROPINDEX ... DD`.
+    pub(crate) fn deletes_documents(&self) -> bool {
+        matches!(self.command.run, Run::Search(SearchOp::Drop))
+            && self.argv.iter().nth(2).is_some_and(|it| !it.is_empty())
     }
 }

@@ -26,6 +26,10 @@ use stdx::{Layout, PartitionId};
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
 const WATCH_FAILED_LATE: &[u8] = b"-TRYAGAIN A watched key has changed, so this command was not executed\r\n";
 
+/// It could only run after them, and would delete what they write.
+const DELETES_LATER_WRITES: &str =
+    "ERR FT.DROPINDEX with DD cannot come before a write in MULTI; send it before MULTI";
+
 /// The part of a MULTI that runs atomically.
 pub(crate) struct Keyed {
     /// Its watches and commands, as they are sent.
@@ -216,7 +220,14 @@ pub(crate) fn entries_of(
     let shares_time = orders_time && queue.iter().any(has_keys);
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
-    for Queued { command, db, argv } in queue {
+    let may_write = |it: &Queued| has_keys(it) && !it.command.flags.has(Flags::READONLY);
+    let last_write = queue.iter().rposition(may_write).unwrap_or(0);
+    for queued in queue {
+        if queued.deletes_documents() && entries.len() < last_write {
+            entries.push(Entry::Refused(DELETES_LATER_WRITES.to_owned()));
+            continue;
+        }
+        let Queued { command, db, argv } = queued;
         let list = argv.slices();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());

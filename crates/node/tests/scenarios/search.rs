@@ -106,6 +106,44 @@ fn no_search_waits_while_a_node_that_has_returned_builds_its_index() {
 }
 
 #[test]
+fn searches_that_wait_for_an_index_outlast_moves() {
+    stdx::planted::guards_against(&["give-a-search-up-amid-moves"], || {
+        let forward_timeout = Duration::from_millis(30);
+        let mut cluster = Cluster::settled(Setup { forward_timeout, ..Setup::default() });
+        let clients = Vec::from_iter((0..40).map(|nth| cluster.connect(nth % 2)));
+        cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+        write_long_documents(&mut cluster, clients[0], 100);
+        let fields = String::from_iter((0..20).map(|nth| format!(" t AS t{nth} TEXT")));
+        cluster.check(clients[0], &format!("FT.ALTER i SCHEMA ADD{fields}"), "OK");
+        for (nth, client) in clients.iter().enumerate() {
+            cluster.send(*client, "FT.SEARCH i * LIMIT 0 0");
+            cluster.run(Duration::from_millis(3));
+            let key = nth.to_string();
+            let to = crate::harness::id(cluster.replicas_of(&key)[0]);
+            cluster.change(&key, cluster::PartitionOp::HandOver { to });
+        }
+        for client in clients {
+            assert_eq!(text(&cluster.wait(client)), "[(100)]");
+        }
+    });
+}
+
+#[test]
+fn no_write_of_a_multi_is_deleted_with_an_index_that_was_dropped_before_it() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    let mut multi = |commands: [&str; 2]| {
+        for command in ["MULTI", commands[0], commands[1]] {
+            cluster.call(client, command);
+        }
+        (text(&cluster.call(client, "EXEC")), text(&cluster.call(client, "EXISTS k")))
+    };
+    let (replies, exists) = multi(["FT.DROPINDEX i DD", "HSET k n 1"]);
+    assert!(replies.contains("cannot come before a write") && exists == "(1)", "{replies} {exists}");
+    let (replies, exists) = multi(["HSET k n 2", "FT.DROPINDEX i DD"]);
+    assert!(replies.contains("OK") && exists == "(0)", "{replies} {exists}");
+}
+
+#[test]
 fn a_slow_aggregation_holds_up_neither_a_write_nor_a_search_that_sees_it() {
     let (mut cluster, [slow, quick, _]) = with_index(1);
     write_long_documents(&mut cluster, slow, 100);

@@ -6,8 +6,8 @@ mod definitions;
 pub(crate) use self::cursors::{for_own_cursor, reply_of_holder};
 use super::MergeJob;
 use super::execute::DROPPED;
-use crate::base::TransactionId;
 use crate::base::argv::Argv;
+use crate::base::{CLUSTER_DOWN, TransactionId};
 use crate::search::cursors::OpenCursor;
 use crate::search::execute::{BEING_BUILT, result_bytes_max};
 use crate::search::wire::{Phase, SearchShare};
@@ -138,6 +138,7 @@ fn searching(
         request: call.meta.request(call.args),
         began: env.node.clock.mono(),
         deadline: call.meta.deadline,
+        map_version: env.routing.map.version,
         index,
         schema,
         parsed,
@@ -187,13 +188,15 @@ pub(crate) fn answered(
 ) -> Option<Next> {
     let says = |error: &[u8], words: &str| String::from_utf8_lossy(error).contains(words);
     match parts.iter().find(|part| part.starts_with(b"-")) {
-        Some(error) if error.starts_with(b"-TRYAGAIN") || error.starts_with(b"-INDOUBT") => return None,
-        // It may only have been altered.
-        Some(error) if says(error, DROPPED) && env.now < state.deadline => return None,
-        Some(error) if says(error, BEING_BUILT) && may_wait(env, state) => {
-            state.deadline = env.deadline();
+        Some(error)
+            if (says(error, BEING_BUILT) || is_due_to_moves(env, state, error)) && may_wait(env, state) =>
+        {
+            (state.deadline, state.map_version) = (env.deadline(), env.routing.map.version);
             return shares(env, state).map(Next::Ask);
         }
+        Some(error) if asks_to_repeat(error) => return None,
+        // It may only have been altered.
+        Some(error) if says(error, DROPPED) && env.now < state.deadline => return None,
         Some(error) => return Some(Next::Reply(error.clone())),
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None if state.phase == Phase::Results && state.parsed.is_some() => {
@@ -217,6 +220,19 @@ pub(crate) fn answered(
         }
     }
     Some(Next::Reply(bytes))
+}
+
+fn asks_to_repeat(error: &[u8]) -> bool {
+    error.starts_with(b"-TRYAGAIN") || error.starts_with(b"-INDOUBT")
+}
+
+/// A share begins again whenever one of its partitions moves, so it may miss its deadline although all are served.
+fn is_due_to_moves(env: &Env, state: &Searching, error: &[u8]) -> bool {
+    (error == CLUSTER_DOWN || asks_to_repeat(error))
+        && state.has_more_keys.is_none()
+        && state.map_version != env.routing.map.version
+        && shares(env, state).is_some()
+        && !stdx::planted("give-a-search-up-amid-moves")
 }
 
 /// Not while its transaction holds locks.

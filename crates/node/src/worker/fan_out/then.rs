@@ -98,6 +98,8 @@ pub(crate) struct Searching {
     pub(crate) request: Request,
     pub(crate) began: Mono,
     pub(crate) deadline: Mono,
+    /// That of the map when the deadline was set.
+    pub(crate) map_version: stdx::MapVersion,
     pub(crate) index: u64,
     pub(crate) schema: std::sync::Arc<search::Schema>,
     pub(crate) parsed: Option<search::Request>,
