@@ -19,6 +19,7 @@ use self::cursors::Cursors;
 use self::handovers::Handovers;
 use self::live_index::Common;
 pub(crate) use self::live_index::{LiveIndex, NotYet};
+use crate::memory::store_limits::StoreLimits;
 use crate::memory::usage::Usage;
 use crate::shared::local_node::LocalNode;
 use parking_lot::RwLock;
@@ -44,9 +45,10 @@ pub(crate) struct Indexes {
 }
 
 impl Indexes {
-    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>) -> Indexes {
+    pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, store_limits: &Arc<StoreLimits>) -> Indexes {
         let (bytes, news, all, turn, cursors, handovers) = Default::default();
-        let common = Arc::new(Common { node: Arc::clone(node), usage: Arc::clone(usage), bytes, news });
+        let (node, usage, store_limits) = (Arc::clone(node), Arc::clone(usage), Arc::clone(store_limits));
+        let common = Arc::new(Common { node, usage, store_limits, bytes, news });
         Indexes { common, all, turn, cursors, handovers }
     }
 

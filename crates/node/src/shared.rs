@@ -185,7 +185,7 @@ impl Shared {
             part_sent_at: AtomicU64::new(0),
             senders: senders::Senders::new(workers),
             store_rules: store_rules::AppliedRules::default(),
-            indexes: Indexes::new(&node, &memory.usage),
+            indexes: Indexes::new(&node, &memory.usage, &memory.store_limits),
             expiry_behind_until: AtomicU64::new(0),
             started: node.clock.mono(),
             settings: settings::Settings::new(&node, &users),

@@ -140,7 +140,7 @@ impl StoreLimits {
     }
 
     /// The used share of a store's limit, if it has one and the map is known.
-    pub(super) fn fill(&self, db: u8) -> Option<f64> {
+    pub(crate) fn fill(&self, db: u8) -> Option<f64> {
         let quotas = self.quotas.lock();
         Some(quotas.by_database.get(&db)?.fill(self.usage_of(db)))
     }

@@ -135,7 +135,7 @@ pub(crate) fn timed_out(time: Duration) -> String {
 /// The same for one that has waited for the index of these partitions.
 pub(crate) fn timed_out_waiting(index: &LiveIndex, partitions: &[bool], time: Duration) -> String {
     let cause = match index.lacks_room() {
-        true => "the index does not fit in maxmemory; raise that, delete keys, or drop the index".to_owned(),
+        true => "the index does not fit in maxmemory, of the node or its store; raise that, delete keys, or drop the index".to_owned(),
         false => format!(
             "{BEING_BUILT} ({:.0}% at one node), see FT.INFO",
             (99.9 * index.progress(partitions)).floor()

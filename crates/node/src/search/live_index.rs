@@ -6,6 +6,7 @@
 //! Where any key may be new, as at first, a *scan* of the partition is among them. Other tasks pass it, so that keys
 //! which are evicted for the index leave it at once.
 
+use crate::memory::store_limits::StoreLimits;
 use crate::memory::usage::Usage;
 use crate::partition::PartitionLocks;
 use crate::shared::local_node::LocalNode;
@@ -29,7 +30,7 @@ const COLLECTING_PAUSE: Duration = Duration::from_millis(5);
 /// How soon the background tries again while a query works on the index, or while there is no room.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
-/// Scans wait while the node is above `maxmemory` by this share, which lets a full node build again what it had.
+/// Scans wait while the node or the store is above `maxmemory` by this share, which lets a full node build again what it had.
 const SCAN_EXCESS_SHARE: u64 = 16;
 /// While it is above by this share, changed keys are left to a scan too.
 const CHANGES_EXCESS_SHARE: u64 = 8;
@@ -42,6 +43,7 @@ const SEGMENT_BYTES_MAX: u64 = 64 << 20;
 pub(super) struct Common {
     pub(super) node: Arc<LocalNode>,
     pub(super) usage: Arc<Usage>,
+    pub(super) store_limits: Arc<StoreLimits>,
     /// Their sizes together.
     pub(super) bytes: AtomicI64,
     pub(super) news: Arc<IndexNews>,
@@ -225,9 +227,14 @@ impl LiveIndex {
 
     /// The indexes together may always take that share: copies, a log or overhead can take a node above its limit first.
     fn has_room(&self, excess_share: u64) -> bool {
-        let Common { usage, bytes, .. } = &*self.common;
-        let excess = usage.needed_bytes_with_new_overhead().saturating_sub(usage.limit());
-        usage.limit() == 0 || excess.min(bytes.load(Relaxed).max(0) as u64) <= usage.limit() / excess_share
+        let Common { usage, store_limits, bytes, .. } = &*self.common;
+        let fits = |used: u64, limit: u64| {
+            used.saturating_sub(limit).min(bytes.load(Relaxed).max(0) as u64) <= limit / excess_share
+        };
+        let store_limit = store_limits.bytes_max(self.keys.db);
+        let store_fits = |fill: f64| fits((fill * store_limit as f64) as u64, store_limit);
+        (usage.limit() == 0 || fits(usage.needed_bytes_with_new_overhead(), usage.limit()))
+            && (store_limit == u64::MAX || store_limits.fill(self.keys.db).is_none_or(store_fits))
     }
 
     fn collect(&self, state: &mut Indexing) {

@@ -275,6 +275,23 @@ fn a_small_index_is_built_on_a_node_that_its_keys_have_taken_above_the_limit() {
 }
 
 #[test]
+fn an_index_stops_near_the_limit_of_a_store_that_cannot_evict() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    cluster.check(client, "STORE CREATE s DB 1 MAXMEMORY 2mb POLICY noeviction", "OK");
+    cluster.check(client, "SELECT 1", "OK");
+    let words = |key: usize| String::from_iter((0..100).map(|nth| format!("w{key}x{nth},")));
+    let is_taken =
+        |key: &usize| text(&cluster.call(client, &format!("HSET {key} t {}", words(*key)))) == "(1)";
+    let len = (0..).take_while(is_taken).count();
+    cluster.check(client, "FT.CREATE i SCHEMA t TEXT", "OK");
+    let reply = text(&cluster.call(client, "FT.SEARCH i * LIMIT 0 0"));
+    assert!(reply.contains("the index does not fit"), "{reply}");
+    cluster.check(client, "STORE SET s MAXMEMORY 64mb", "OK");
+    cluster.check(client, "FT.SEARCH i * LIMIT 0 0", &format!("[({len})]"));
+}
+
+#[test]
 fn a_search_in_a_multi_sees_the_commands_before_it_and_none_after_it() {
     for has_one_node in [false, true] {
         let (mut cluster, [client, other, _]) = with_index(1);
