@@ -245,6 +245,8 @@ fn expected(mut matches: Vec<(&String, &Document)>) -> [String; 3] {
 fn check_scores(reply: &str, documents: &Documents) -> Result<()> {
     let count = documents.len() as f64;
     let mean_length = documents.values().map(|it| it.words().len()).sum::<usize>() as f64 / count;
+    // Redis has this constant in single precision.
+    let k1 = f64::from(1.2f32);
     // A word and the others with its stem are two terms.
     let frequencies = |it: &Document| {
         let count = |word| it.words().into_iter().filter(|own| *own == word).count();
@@ -256,8 +258,8 @@ fn check_scores(reply: &str, documents: &Documents) -> Result<()> {
         let document = documents.get(*key).ok_or_else(|| format!("{key} does not exist: {reply}"))?;
         let expected = with_terms.map(|(term, with_it)| {
             let (frequency, length) = (frequencies(document)[term] as f64, document.words().len() as f64);
-            ((count + 1.0) / (with_it + 0.5)).ln() * frequency * 2.2
-                / (frequency + 0.3 + 0.9 * length / mean_length)
+            ((count + 1.0) / (with_it + 0.5)).ln() * frequency * (k1 + 1.0)
+                / (frequency + k1 * (0.25 + 0.75 * length / mean_length))
         });
         if (score.parse::<f64>()? - expected.iter().sum::<f64>()).abs() > 1e-9 {
             return Err(format!("{key} scores {score}, and not the sum of {expected:?}").into());
