@@ -335,7 +335,6 @@ impl<'w> BatchRunner<'w> {
     /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
     #[inline(always)]
     pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
-        // A reference into `self` would make the compiler copy all of it.
         let BatchRunner { shared, lock, lookups, commit: CommitContext { garbage, woken, .. }, .. } = self;
         drop(lock);
         if !garbage.is_empty() {
