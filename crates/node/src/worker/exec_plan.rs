@@ -26,10 +26,6 @@ use stdx::{Layout, PartitionId};
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
 const WATCH_FAILED_LATE: &[u8] = b"-TRYAGAIN A watched key has changed, so this command was not executed\r\n";
 
-/// It could only run after them, and would delete what they write.
-const DELETES_LATER_WRITES: &str =
-    "ERR FT.DROPINDEX with DD cannot come before a write in MULTI; send it before MULTI";
-
 /// The part of a MULTI that runs atomically.
 pub(crate) struct Keyed {
     /// Its watches and commands, as they are sent.
@@ -207,31 +203,24 @@ impl ExecPlan {
 }
 
 /// Plans each queued command, and adds those that run atomically to `keyed`. `refusal` gives the error of one
-/// that is no longer allowed.
+/// that is no longer allowed, by its position.
 pub(crate) fn entries_of(
     queue: Vec<Queued>,
     layout: &Layout,
     keyed: &mut Keyed,
     orders_time: bool,
-    refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
+    refusal: impl Fn(usize, u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
     let has_keys =
         |queued: &Queued| queued.command.run.is_keyed() || matches!(queued.command.run, Run::Script(_));
     let shares_time = orders_time && queue.iter().any(has_keys);
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
-    let may_write = |it: &Queued| has_keys(it) && !it.command.flags.has(Flags::READONLY);
-    let last_write = queue.iter().rposition(may_write).unwrap_or(0);
-    for queued in queue {
-        if queued.deletes_documents() && entries.len() < last_write {
-            entries.push(Entry::Refused(DELETES_LATER_WRITES.to_owned()));
-            continue;
-        }
-        let Queued { command, db, argv } = queued;
+    for Queued { command, db, argv } in queue {
         let list = argv.slices();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
-        if let Some(error) = refusal(db, command, args).or_else(incomplete) {
+        if let Some(error) = refusal(entries.len(), db, command, args).or_else(incomplete) {
             entries.push(Entry::Refused(error));
             continue;
         }

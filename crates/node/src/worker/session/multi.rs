@@ -5,6 +5,7 @@
 //! involve all partitions. `exec_plan` says when those without keys run. WATCH asks the primary for a token;
 //! EXEC sends the tokens back, and the primary compares them.
 
+mod deletions;
 pub(crate) mod keyless;
 
 use crate::base::{Delivery, Owner, Queued, SlabId};
@@ -117,8 +118,11 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
     }
     let layout = worker.env.routing.layout();
     let mut keyed = Keyed::new(&watches, layout, caller, scripts);
-    let refusal =
-        |db, command: &Command, args: Args<'_>| refusal_in_exec(&worker.env, connection, db, command, args);
+    let deleting = deletions::before_own_writes(&worker.env, &transaction.queue);
+    let refusal = |at, db, command: &Command, args: Args<'_>| {
+        refusal_in_exec(&worker.env, connection, db, command, args)
+            .or_else(|| deleting.binary_search(&at).ok().map(|_| deletions::DELETES_LATER_WRITE.to_owned()))
+    };
     let entries =
         entries_of(transaction.queue, layout, &mut keyed, worker.env.routing.orders_time(), refusal);
     // A command that names no keys after all runs anywhere.
