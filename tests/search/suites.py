@@ -16,9 +16,12 @@ EXCEPTIONS = {
     "test_voyageai_": "It tests the client of an outside service.",
     "under_a_read_write_acl": ALLOWS_MORE,
     "test_exists_under_acl_without_admin_commands": ALLOWS_MORE,
+    "test_semantic_router.py::test_different_vector_dtypes": "It sends 32-bit vectors to an index of 16-bit ones.",
     "test_migrate_status_and_run_and_create_cli": "It connects to port 6380, whatever it is told.",
     "test_migrate_rollback_cli_dry_run": "It connects to port 6380, whatever it is told.",
 }
+# Some tests catch every error, and skip with these words. That counts as a failure.
+HIDDEN_FAILURES = ("Required Redis modules not available", "Not using a late enough version")
 # One model of the same width serves all tests, which saves a large download.
 MODELS = {"redis/langcache-embed-v1": "sentence-transformers/all-mpnet-base-v2"}
 
@@ -48,6 +51,14 @@ def pytest_collection_modifyitems(items):
         for part, reason in EXCEPTIONS.items():
             if part in item.nodeid:
                 item.add_marker(pytest.mark.skip(reason=reason))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    report = yield
+    if report.skipped and any(words in str(report.longrepr) for words in HIDDEN_FAILURES):
+        report.outcome, report.longrepr = "failed", str(report.longrepr)
+    return report
 
 
 def pytest_configure(config):

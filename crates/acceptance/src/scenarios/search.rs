@@ -52,6 +52,7 @@ pub(crate) fn run_suites(context: &Context) -> Result<Report> {
                 "log_cli=false",
                 "-q",
                 "--tb=line",
+                "-rfEs",
                 tests,
             ])
             .current_dir(tools.join(source))
@@ -64,6 +65,7 @@ pub(crate) fn run_suites(context: &Context) -> Result<Report> {
             .map_err(|error| format!("{}: {error}", python.display()))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let summary = text.lines().last().unwrap_or_default();
+        text.lines().filter(|line| line.starts_with("SKIPPED")).for_each(|line| report.note(line));
         let failures = text.lines().filter(|line| line.starts_with("FAILED") || line.starts_with("ERROR"));
         report.require(
             source,
