@@ -395,6 +395,10 @@ impl Platform for ServerPlatform {
         Some(held.saturating_sub(self.memory_at_start + apart))
     }
 
+    fn thread_bytes(&self) -> i64 {
+        self.allocator.used_bytes_of((self.allocator.own_place)())
+    }
+
     fn system_memory(&self) -> u64 {
         self.system_memory
     }

@@ -87,13 +87,15 @@ impl Indexes {
         added.iter().for_each(|keys| self.common.news.add(keys.id));
         self.sweep_cursors(self.common.node.clock.mono());
         if !dropped.is_empty() {
+            dropped.values().for_each(|index| index.is_dropped.store(true, Relaxed));
             self.common.node.platform.run_in_background(Box::new(|| drop(dropped)));
         }
     }
 
     pub(crate) fn sweep_cursors(&self, now: Mono) {
         let all = self.all.read();
-        self.cursors.sweep(|id| all.contains_key(&id), now);
+        let bytes = self.cursors.sweep(|id| all.contains_key(&id), now);
+        self.common.usage.cursor_bytes.store(bytes as u64, Relaxed);
     }
 
     /// The answer to [`crate::wire::query::Query::Indexed`]. An index without room would keep the others waiting in vain.

@@ -365,8 +365,9 @@ impl Worker {
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.enforcer.tick(&self.env, &mut self.queues);
         let (now, timeout) = (self.env.now, self.env.node.config.forward_timeout);
-        self.queues.should_retry |= self.queues.searches.advance(now, timeout);
-        self.queues.deliveries.extend(self.queues.searches.advance_merge(now, timeout));
+        let platform = &*self.env.node.platform;
+        self.queues.should_retry |= self.queues.searches.advance(now, timeout, platform);
+        self.queues.deliveries.extend(self.queues.searches.advance_merge(now, timeout, platform));
         self.end_turn();
     }
 
@@ -520,6 +521,7 @@ impl Worker {
             .usage
             .of_worker(self.env.index)
             .note_interpreters(runners.map(crate::execute::Runner::engine));
+        bytes += self.queues.searches.buffered_bytes();
         let is_unknown =
             !self.backups.is_empty() || self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env.memory.usage.note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });

@@ -2,15 +2,17 @@
 
 use crate::Result;
 use crate::arguments::Arguments;
-use crate::cell::{ROWS_MAX, Row, memory_bytes};
+use crate::cell::{ROWS_MAX, Row};
 use crate::column::KEY;
 use crate::context::Context;
-use std::collections::VecDeque;
+use crate::pace::Pace;
+use crate::partial::{Partial, read_row};
 use std::time::Duration;
 
 /// As in Redis.
 const COUNT_DEFAULT: usize = 1_000;
 const IDLE_MS_MAX: u64 = 300_000;
+const UNREADABLE: &str = "the lists of a row nest too deeply for a cursor";
 
 /// Where the reading of an aggregation stands.
 #[derive(Clone, Debug)]
@@ -28,8 +30,8 @@ enum Rest {
     After(Option<Vec<u8>>),
     /// The request sorts or groups, and has not run yet.
     Unknown,
-    /// What is left of its result, with the memory of that, and its total.
-    Rows(VecDeque<Row>, usize, usize),
+    /// Its result as a [`Partial`] is sent, which takes a fraction of the memory, and the bytes left of that.
+    Rows { encoded: Vec<u8>, left: usize, total: usize },
 }
 
 impl Cursor {
@@ -68,41 +70,50 @@ impl Cursor {
                 Some(Context { count: Some(self.count), after: after.clone(), ..Context::default() })
             }
             Rest::Unknown => Some(Context::default()),
-            Rest::Rows(..) => None,
+            Rest::Rows { .. } => None,
         }
     }
 
     /// Whether it has given its last row.
     pub fn has_ended(&self) -> bool {
-        matches!(&self.rest, Rest::Rows(rows, ..) if rows.is_empty())
+        matches!(self.rest, Rest::Rows { left: 0, .. })
     }
 
     /// Of the rows that it keeps.
     pub fn memory_bytes(&self) -> usize {
-        if let Rest::Rows(_, bytes, _) = self.rest { bytes } else { 0 }
+        if let Rest::Rows { encoded, .. } = &self.rest { encoded.len() } else { 0 }
     }
 
     /// Takes the result that [`Cursor::context`] has led to, if any, and gives the total and the rows of one read.
-    pub(crate) fn advance(&mut self, total: usize, mut rows: Vec<Row>) -> (usize, Vec<Row>) {
-        match &mut self.rest {
-            Rest::After(_) => {
-                rows.truncate(self.count);
-                let last = rows.get(self.count - 1).and_then(|row| Some(row[KEY].text()?.to_vec()));
-                self.rest =
-                    if last.is_some() { Rest::After(last) } else { Rest::Rows(VecDeque::new(), 0, 0) };
-                (rows.len(), rows)
-            }
-            Rest::Unknown => {
-                let bytes = rows.iter().map(|row| memory_bytes(row)).sum();
-                self.rest = Rest::Rows(rows.into(), bytes, total);
-                self.advance(0, Vec::new())
-            }
-            Rest::Rows(kept, bytes, total) => {
-                rows.extend(
-                    kept.drain(..self.count.min(kept.len())).inspect(|row| *bytes -= memory_bytes(row)),
-                );
-                (*total, rows)
-            }
+    pub(crate) async fn advance(
+        &mut self,
+        total: usize,
+        mut rows: Vec<Row>,
+        pace: &mut Pace,
+    ) -> Result<(usize, Vec<Row>)> {
+        if let Rest::Unknown = self.rest {
+            let mut encoded =
+                Partial { sums: Vec::new(), rows: std::mem::take(&mut rows) }.encode(pace).await;
+            encoded.shrink_to_fit();
+            let mut rest = &encoded[..];
+            read_row(&mut rest, pace).await.ok_or(UNREADABLE)?;
+            self.rest = Rest::Rows { left: rest.len(), encoded, total };
         }
+        if let Rest::Rows { encoded, left, total } = &mut self.rest {
+            let mut rest = &encoded[encoded.len() - *left..];
+            while rows.len() < self.count && !rest.is_empty() {
+                rows.push(read_row(&mut rest, pace).await.ok_or(UNREADABLE)?);
+            }
+            *left = rest.len();
+            return Ok((*total, rows));
+        }
+        rows.truncate(self.count);
+        let last = rows.get(self.count - 1).and_then(|row| Some(row[KEY].text()?.to_vec()));
+        self.rest = if last.is_some() {
+            Rest::After(last)
+        } else {
+            Rest::Rows { encoded: Vec::new(), left: 0, total: 0 }
+        };
+        Ok((rows.len(), rows))
     }
 }

@@ -118,7 +118,7 @@ impl Index {
     }
 
     /// Does a slice of the work that takes the batch into the snapshot. True once it is there.
-    pub fn flush(&mut self) -> bool {
+    pub fn flush(&mut self, now: Wall) -> bool {
         if !self.batch.is_empty() {
             let (schema, batch, seed) =
                 (Arc::clone(&self.snapshot.schema), std::mem::take(&mut self.batch), self.seed);
@@ -130,7 +130,7 @@ impl Index {
         self.batch_bytes = 0;
         if let Some((segment, batch)) = self.building.as_mut().and_then(advance) {
             self.building = None;
-            self.add_built(segment, batch);
+            self.add_built(segment, batch, now);
         }
         !self.is_building()
     }
@@ -249,7 +249,7 @@ impl Index {
     fn remove_version(&mut self, place: Place) {
         self.count(place, -1);
         let snapshot = Arc::make_mut(&mut self.snapshot);
-        if snapshot.last_failure.as_ref().is_some_and(|(key, _)| **key == *snapshot.key(place)) {
+        if snapshot.last_failure.as_ref().is_some_and(|(key, ..)| **key == *snapshot.key(place)) {
             snapshot.last_failure = None;
         }
         let held = &mut snapshot.segments[place.segment as usize];
@@ -282,7 +282,7 @@ impl Index {
         at as u32
     }
 
-    fn add_built(&mut self, mut segment: Segment, batch: Batch) {
+    fn add_built(&mut self, mut segment: Segment, batch: Batch, now: Wall) {
         let known: Vec<_> = batch.keys().map(|(key, partition)| self.slot(*partition, key)).collect();
         for ((record, ((key, partition), document)), known) in
             segment.records.iter_mut().zip(&batch).zip(known)
@@ -300,7 +300,7 @@ impl Index {
             let (slot, snapshot) = (self.snapshot.record(place).slot, Arc::make_mut(&mut self.snapshot));
             snapshot.set_place(slot, Some(place));
             if let Err(why) = extracted.fields {
-                snapshot.last_failure = Some((key.into(), why.into()));
+                snapshot.last_failure = Some((key.into(), why.into(), now));
             }
             self.count(place, 1);
             self.set_due(slot, extracted.due_at);

@@ -45,7 +45,8 @@ pub fn reply_info(name: &[u8], schema: &Schema, found: &Partial, library: &[u8],
         std::array::from_fn(|at| found.sum(at));
     let version = reply.version();
     let texts = |all: &mut dyn Iterator<Item = &String>| Value::Array(all.map(|it| text(it)).collect());
-    let failure = |at| match found.rows.first().and_then(|row| row.get(at)) {
+    let latest = found.rows.iter().max_by_key(|row| row.get(2));
+    let failure = |at| match latest.and_then(|row| row.get(at)) {
         Some(Cell::Text(bytes)) => Value::Bulk(bytes.to_vec()),
         _ => text("N/A"),
     };

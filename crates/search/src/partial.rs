@@ -75,7 +75,7 @@ fn read_head(input: &mut &[u8]) -> Option<(u8, u64)> {
     Some((code, u64::from_le_bytes(input.split_off(..size_of::<u64>())?.try_into().ok()?)))
 }
 
-async fn read_row(input: &mut &[u8], pace: &mut Pace) -> Option<Row> {
+pub(crate) async fn read_row(input: &mut &[u8], pace: &mut Pace) -> Option<Row> {
     let (LIST, mut len) = read_head(input)? else { return None };
     // The lists around the present one, each with its length.
     let (mut cells, mut outer) = (Vec::new(), Vec::new());

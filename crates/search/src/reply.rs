@@ -40,11 +40,12 @@ impl Merge<'_> {
         pace: &mut Pace,
     ) -> Result<()> {
         let (mut total, mut rows) = self.merged(found, pace).await?;
-        let id = cursor.map(|(cursor, id)| {
-            (total, rows) = cursor.advance(total, std::mem::take(&mut rows));
+        let mut id = None;
+        if let Some((cursor, open_id)) = cursor {
+            (total, rows) = cursor.advance(total, rows, pace).await?;
             reply.array(2);
-            if cursor.has_ended() { 0 } else { id }
-        });
+            id = Some(if cursor.has_ended() { 0 } else { open_id });
+        }
         match &self.request.output {
             Output::Page(page) => write(total, rows, &self.request.columns, Some(page), reply, pace).await,
             Output::Aggregate(it) if self.request.fusion.is_some() => {

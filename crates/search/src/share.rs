@@ -57,10 +57,14 @@ impl Share<'_> {
         let partitions = self.partitions.iter().filter(|it| **it).count() as f64;
         let is_busy = built < 1.0 || self.snapshot.has_unlinked();
         let sums = [documents, failures, words, bytes].map(|it| it as f64);
-        let failure = self.snapshot.last_failure.iter().filter(|(key, _)| self.keys.allows(key));
+        let failure = self.snapshot.last_failure.iter().filter(|(key, ..)| self.keys.allows(key));
         Partial {
             sums: sums.into_iter().chain([partitions, built * partitions, is_busy.into()]).collect(),
-            rows: failure.map(|(key, why)| vec![Cell::of_text(key), Cell::of_text(&**why)]).collect(),
+            rows: failure
+                .map(|(key, why, at)| {
+                    vec![Cell::of_text(key), Cell::of_text(&**why), Cell::Number(at.0 as f64)]
+                })
+                .collect(),
         }
     }
 

@@ -96,6 +96,10 @@ pub trait Platform: Send + Sync {
     fn memory_used(&self) -> Option<u64> {
         None
     }
+    /// What the calling thread has allocated, less what it has freed.
+    fn thread_bytes(&self) -> i64 {
+        0
+    }
     /// What the container or machine lets the process use, in bytes; 0 if that is not known.
     fn system_memory(&self) -> u64 {
         0

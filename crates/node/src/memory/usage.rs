@@ -63,6 +63,8 @@ pub(crate) struct Usage {
     pub(crate) stage_bytes: AtomicU64,
     /// The changes that the link of a standby has yet to apply. If they counted, they could keep themselves out for ever.
     pub(crate) unapplied_bytes: AtomicU64,
+    /// The rows that the cursors of searches keep, which have a fixed bound. They are replies that have yet to be read.
+    pub(crate) cursor_bytes: AtomicU64,
     pub(super) overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
@@ -90,6 +92,7 @@ impl Usage {
             idle_backlog_bytes: AtomicU64::new(0),
             stage_bytes: AtomicU64::new(0),
             unapplied_bytes: AtomicU64::new(0),
+            cursor_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
             workers: (0..node.config.workers).map(|_| WorkerMemory::default()).collect(),
@@ -172,9 +175,9 @@ impl Usage {
         self.evictor_bytes.load(Relaxed) + self.compressor.dictionary_bytes()
     }
 
-    /// The buffers of the log and of a standby's link, which count neither as overhead nor against the budget.
+    /// The buffers of the log, of a standby's link and of cursors, which count neither as overhead nor against the budget.
     pub(crate) fn exempt_bytes(&self) -> u64 {
-        self.stage_bytes.load(Relaxed) + self.unapplied_bytes.load(Relaxed)
+        self.stage_bytes.load(Relaxed) + self.unapplied_bytes.load(Relaxed) + self.cursor_bytes.load(Relaxed)
     }
 
     /// What is allocated and not about to be freed, staged beside the data, exempt, or kept for followers.

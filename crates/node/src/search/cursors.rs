@@ -77,8 +77,10 @@ impl Cursors {
         self.0.lock().remove(&id);
     }
 
-    /// Removes those that have been idle for too long, and those of other indexes.
-    pub(super) fn sweep(&self, has_index: impl Fn(u64) -> bool, now: Mono) {
-        self.0.lock().retain(|_, (ends_at, open)| now < *ends_at && has_index(open.index));
+    /// Removes those that have been idle for too long, and those of other indexes. Returns the bytes of the others' rows.
+    pub(super) fn sweep(&self, has_index: impl Fn(u64) -> bool, now: Mono) -> usize {
+        let mut all = self.0.lock();
+        all.retain(|_, (ends_at, open)| now < *ends_at && has_index(open.index));
+        all.values().map(|(_, open)| open.cursor.memory_bytes()).sum()
     }
 }

@@ -3,6 +3,7 @@
 mod own_writes;
 
 use self::own_writes::Written;
+use crate::Platform;
 use crate::base::TransactionId;
 use crate::execute::{Executed, Executor};
 use crate::memory::usage::Usage;
@@ -77,6 +78,8 @@ pub(crate) struct SearchJob {
     /// An encoded [`Partial`].
     pub(crate) result: Option<search::Result<Vec<u8>>>,
     pub(crate) began: Mono,
+    /// What its steps have allocated and not freed, since the index was up to date.
+    pub(crate) held_bytes: i64,
     time_max: Duration,
 }
 
@@ -92,16 +95,22 @@ impl SearchJob {
             search,
             result: None,
             began: now,
+            held_bytes: 0,
             time_max,
         }
     }
 
     /// Does a step; true if that has ended it.
-    pub(crate) fn advance(&mut self, now: Mono) -> bool {
+    pub(crate) fn advance(&mut self, now: Mono, platform: &dyn Platform) -> bool {
         let Some(running) = &mut self.running else { return false };
         self.search.status.is_waiting.store(false, Relaxed);
         let Search { index, partitions, status, .. } = &*self.search;
-        self.result = Some(match search::advance(running) {
+        let before = platform.thread_bytes();
+        let result = search::advance(running);
+        if status.has_begun.load(Relaxed) {
+            self.held_bytes += platform.thread_bytes() - before;
+        }
+        self.result = Some(match result {
             Some(result) => result,
             None if now.since(self.began) < self.time_max => return false,
             None if status.has_waited.load(Relaxed)

@@ -14,7 +14,7 @@ use commands::search::{has_type_of, with_document};
 use parking_lot::Mutex;
 use search::{Extracted, Index, Schema, Snapshot};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 use stdx::stores::IndexDefinition;
 use stdx::{Mono, PartitionId, Wall};
@@ -57,6 +57,8 @@ pub(crate) struct LiveIndex {
     bytes: Box<[AtomicI64]>,
     /// Searches that wait in line for it give up until then, since one that had its turn has.
     pub(crate) giving_up_until: Mutex<Mono>,
+    /// No partition counts its memory any more, so searches have to let go of it.
+    pub(super) is_dropped: AtomicBool,
     /// Locked before any partition, and for one step at a time.
     state: Mutex<Indexing>,
 }
@@ -134,6 +136,7 @@ impl LiveIndex {
             keys: Arc::new(keys),
             bytes: common.node.partition_locks().iter().map(|_| AtomicI64::new(0)).collect(),
             giving_up_until: Mutex::new(Mono(0)),
+            is_dropped: AtomicBool::new(false),
             state: Mutex::new(Indexing { index, tasks: Vec::new(), clock: 1, collect_at: Mono(0), turn: 0 }),
         })
     }
@@ -366,7 +369,7 @@ impl Step<'_> {
                 break;
             }
         }
-        if self.state.index.flush() {
+        if self.state.index.flush(self.wall) {
             let Indexing { index, tasks, .. } = self.state;
             tasks
                 .extract_if(.., |task| matches!(task.work, Work::Flush))

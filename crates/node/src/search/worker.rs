@@ -3,10 +3,12 @@
 mod execute;
 pub(crate) mod route;
 
+use crate::Platform;
 use crate::base::{Delivery, ReplyTo};
 use crate::search::LiveIndex;
 use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::Mono;
 
@@ -15,7 +17,20 @@ const JOBS_MAX: usize = 8;
 const WAIT_PERIOD: Duration = Duration::from_millis(1);
 
 /// Makes a reply of the results of the primaries.
-pub(crate) type MergeJob = search::Job<'static, Vec<u8>>;
+pub(crate) struct MergeJob {
+    running: search::Job<'static, Vec<u8>>,
+    /// Those results, and what its steps have allocated and not freed.
+    held_bytes: i64,
+}
+
+impl MergeJob {
+    fn advance(&mut self, platform: &dyn Platform) -> Option<Vec<u8>> {
+        let before = platform.thread_bytes();
+        let reply = search::advance(&mut self.running);
+        self.held_bytes += platform.thread_bytes() - before;
+        reply
+    }
+}
 
 /// Each in the order of their next steps.
 #[derive(Default)]
@@ -35,8 +50,14 @@ impl Searches {
     }
 
     /// Does its first step, and returns the reply if that was all.
-    pub(crate) fn begin_merge(&mut self, mut job: MergeJob, reply_to: ReplyTo, now: Mono) -> Option<Vec<u8>> {
-        let reply = search::advance(&mut job);
+    pub(crate) fn begin_merge(
+        &mut self,
+        mut job: MergeJob,
+        reply_to: ReplyTo,
+        now: Mono,
+        platform: &dyn Platform,
+    ) -> Option<Vec<u8>> {
+        let reply = job.advance(platform);
         self.merges.extend(reply.is_none().then_some((reply_to, job, now)));
         reply
     }
@@ -46,13 +67,14 @@ impl Searches {
         &mut self,
         now: Mono,
         forward_timeout: Duration,
+        platform: &dyn Platform,
     ) -> Option<(ReplyTo, Delivery)> {
         let ((reply_to, mut job, began), time_max) =
             (self.merges.pop_front()?, forward_timeout.mul_f64(TIME_SHARE));
         let late = || {
             (now.since(began) >= time_max).then(|| format!("-ERR {}\r\n", timed_out(time_max)).into_bytes())
         };
-        let reply = search::advance(&mut job).or_else(late);
+        let reply = job.advance(platform).or_else(late);
         self.merges.extend(reply.is_none().then_some((reply_to, job, began)));
         Some((reply_to, Delivery::Bytes(reply?)))
     }
@@ -70,18 +92,26 @@ impl Searches {
     }
 
     /// Does a step of one job that has work; true if any has ended. Results that are `kept` so long have no taker.
-    pub(crate) fn advance(&mut self, now: Mono, kept: Duration) -> bool {
+    pub(crate) fn advance(&mut self, now: Mono, kept: Duration, platform: &dyn Platform) -> bool {
         self.shares.retain(|(_, job)| now.since(job.began) < kept);
-        let mut has_ended = false;
+        let is_void = |(_, job): &(_, SearchJob)| job.search.index.is_dropped.load(Relaxed);
+        let mut has_ended = self.shares.iter().any(is_void);
+        self.shares.retain(|it| !is_void(it));
         for _ in 0..self.shares.len() {
             self.shares.rotate_left(1);
             let Some((_, job)) = self.shares.back_mut() else { break };
-            has_ended |= job.advance(now);
+            has_ended |= job.advance(now, platform);
             if job.is_runnable() {
                 break;
             }
         }
         has_ended
+    }
+
+    /// Their rows and results, which are in transit.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        let shares = self.shares.iter().map(|(_, job)| job.held_bytes);
+        shares.chain(self.merges.iter().map(|(_, job, _)| job.held_bytes)).map(|it| it.max(0) as usize).sum()
     }
 
     pub(crate) fn next_tick(&self, now: Mono, otherwise: Mono) -> Mono {

@@ -129,18 +129,34 @@ fn searches_that_wait_for_an_index_outlast_moves() {
 }
 
 #[test]
-fn no_write_of_a_multi_is_deleted_with_an_index_that_was_dropped_before_it() {
-    let (mut cluster, [client, ..]) = with_index(1);
-    let mut multi = |commands: [&str; 2]| {
-        for command in ["MULTI", commands[0], commands[1]] {
-            cluster.call(client, command);
+fn a_drop_in_a_multi_is_refused_only_where_it_would_delete_a_later_write() {
+    const DROP: &str = "FT.DROPINDEX j DD";
+    let cases: [(&[&str], bool, &str); 10] = [
+        (&[DROP, "HSET j:1 n 1"], true, "(1)"),
+        (&[DROP, "RENAME other j:1"], true, "(1)"),
+        (&[DROP, "EVAL redis.call('hset','j:1','n',1) 0"], true, "(1)"),
+        (&["FT.CREATE k SCHEMA n TAG", "FT.DROPINDEX k DD", "HSET j:1 n 1"], true, "(1)"),
+        (&["STORE DROP s", "HSET j:1 n 1"], true, "(1)"),
+        (&["STORE DROP s", "SELECT 0", "HSET j:1 n 1", "MOVE j:1 1"], true, "(1)"),
+        (&["HSET j:1 n 1", DROP], false, "(0)"),
+        (&[DROP, "SET unrelated 1", "EXISTS j:1"], false, "(0)"),
+        (&[DROP, "SELECT 0", "HSET j:1 n 1"], false, "(0)"),
+        (&["STORE DROP s", "SELECT 0", "HSET j:1 n 1"], false, "(0)"),
+    ];
+    for (commands, is_refused, exists) in cases {
+        let (mut cluster, [client, ..]) = with_index(1);
+        for command in ["STORE CREATE s DB 1", "SELECT 1", "FT.CREATE j PREFIX 1 j: SCHEMA n TAG"] {
+            cluster.check(client, command, "OK");
         }
-        (text(&cluster.call(client, "EXEC")), text(&cluster.call(client, "EXISTS k")))
-    };
-    let (replies, exists) = multi(["FT.DROPINDEX i DD", "HSET k n 1"]);
-    assert!(replies.contains("cannot come before a write") && exists == "(1)", "{replies} {exists}");
-    let (replies, exists) = multi(["HSET k n 2", "FT.DROPINDEX i DD"]);
-    assert!(replies.contains("OK") && exists == "(0)", "{replies} {exists}");
+        cluster.check(client, "HSET other n 1", "(1)");
+        cluster.check(client, "MULTI", "OK");
+        commands.iter().for_each(|command| cluster.check(client, command, "QUEUED"));
+        let replies = text(&cluster.call(client, "EXEC"));
+        assert_eq!(replies.matches("ERR").count(), usize::from(is_refused), "{commands:?}: {replies}");
+        assert_eq!(replies.contains("could delete"), is_refused, "{commands:?}: {replies}");
+        cluster.check(client, "SELECT 1", "OK");
+        assert_eq!(text(&cluster.call(client, "EXISTS j:1")), exists, "{commands:?}");
+    }
 }
 
 #[test]
@@ -154,6 +170,18 @@ fn a_slow_aggregation_holds_up_neither_a_write_nor_a_search_that_sees_it() {
     cluster.check(quick, "FT.SEARCH i @n:[1001] NOCONTENT", r#"[(1) "1"]"#);
     assert_eq!(cluster.reply(slow), None);
     assert_eq!(text(&cluster.wait(slow)), r#"[(1) ["all" "100"]]"#);
+}
+
+#[test]
+fn info_names_the_latest_key_that_any_node_could_not_index() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    for nth in 0..12 {
+        let key = cluster.key_on(nth % 3, &format!("k{nth}"));
+        cluster.check(client, &format!("HSET {key} n text"), "(1)");
+        cluster.run(Duration::from_millis(20));
+        let info = text(&cluster.call(client, "FT.INFO i"));
+        assert!(info.contains(&format!(r#""last indexing error key" "{key}""#)), "{key}: {info}");
+    }
 }
 
 #[test]

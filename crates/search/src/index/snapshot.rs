@@ -57,7 +57,7 @@ pub struct Snapshot {
     /// The index of the segment of [`Snapshot::with`], and its documents.
     pub(crate) overlay: Option<(u32, Arc<[Extracted]>)>,
     /// The last key that could not be indexed, and why.
-    pub(crate) last_failure: Option<(Arc<[u8]>, Arc<str>)>,
+    pub(crate) last_failure: Option<(Arc<[u8]>, Arc<str>, stdx::Wall)>,
 }
 
 impl Snapshot {

@@ -225,7 +225,7 @@ fn a_document_with_megabytes_of_text_is_found_and_indexed_in_slices() {
     let mut primaries = Primaries::new("SCHEMA t TEXT");
     let text: String = (0..300_000).map(|nth| format!("w{} ", nth % 70_001)).collect();
     primaries.set("a", Some(hash(&format!("t `{text} the end`"))));
-    assert!((0..).take_while(|_| !primaries.index.flush()).count() > 100);
+    assert!((0..).take_while(|_| !primaries.index.flush(stdx::Wall(0))).count() > 100);
     assert_eq!(primaries.ask("SEARCH `\"w19995 end\" \"w70000 w0\"` NOCONTENT"), "1 a");
     assert_eq!(primaries.ask("SEARCH `\"w19994 end\"` NOCONTENT"), "0");
 }

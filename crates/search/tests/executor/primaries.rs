@@ -109,7 +109,7 @@ impl Primaries {
     }
 
     pub(crate) fn set(&mut self, key: &str, hash: Option<Hash>) {
-        while self.index.is_batch_full() && !self.index.flush() {}
+        while self.index.is_batch_full() && !self.index.flush(stdx::Wall(0)) {}
         let partition = PartitionId((stdx::hash::hash64(0, key.as_bytes()) % PARTITIONS as u64) as u16);
         self.index.update(
             partition,
@@ -124,7 +124,7 @@ impl Primaries {
 
     /// Flushes, merges and links all.
     pub(crate) fn settle(&mut self) {
-        while !self.index.flush() || self.index.merge(64 << 20) || self.index.link_one() {}
+        while !self.index.flush(stdx::Wall(0)) || self.index.merge(64 << 20) || self.index.link_one() {}
     }
 
     /// A command without its `FT.` and its index. The reply is flat, with brackets around inner lists.
@@ -146,7 +146,7 @@ impl Primaries {
             b"HYBRID" => Request::hybrid,
             _ => Request::tags,
         };
-        while !self.index.flush() {}
+        while !self.index.flush(stdx::Wall(0)) {}
         self.slices = 0;
         let reads = parse(&slices(&all[1..]), &self.schema).and_then(|mut request| {
             let (mut cursor, mut reads) = (request.cursor.take(), Vec::new());

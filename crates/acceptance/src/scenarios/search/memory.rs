@@ -48,7 +48,53 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         report.at_most(&format!("memory beside the data of {left} keys"), uncounted, 25.0, "%");
     }
     large_rows(context, &mut report)?;
+    full_cache(context, &mut report)?;
     Ok(report)
+}
+
+/// What searches hold takes nothing from the keys.
+fn full_cache(context: &Context, report: &mut Report) -> Result<()> {
+    // More than run at a time, so that there is no moment without one.
+    const READERS: usize = 12;
+    const HELD: Duration = Duration::from_secs(3);
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(1))?;
+    let connect = || RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT);
+    let (client, mut readers) =
+        (&mut connect()?, (0..READERS).map(|_| connect()).collect::<std::io::Result<Vec<_>>>()?);
+    for command in [
+        "CONFIG SET maxmemory 32mb maxmemory-policy allkeys-lru compression no",
+        "FT.CREATE i SCHEMA n NUMERIC",
+    ] {
+        call(client, command)?;
+    }
+    for batch in 0..100 {
+        let write = |key: u32| words(&format!("HSET {key} n {key} t {}", "x".repeat(400)));
+        exchange(client, &Vec::from_iter((batch * 1_000..(batch + 1) * 1_000).map(write)))?;
+    }
+    let keys = |client: &mut RespClient| -> Result<f64> {
+        std::thread::sleep(HELD);
+        Ok(count_past(client, "Timeout")?.parse()?)
+    };
+    let full = keys(client)?;
+    report.at_most("keys in the full cache, of 100,000", full, 90_000.0, "");
+    call(client, "FT.AGGREGATE i * LOAD 1 @__key SORTBY 2 @n ASC MAX 100000 WITHCURSOR COUNT 10")?;
+    let left = keys(client)?;
+    report.at_most("keys evicted for a sorted cursor", 100.0 * (1.0 - left / full), 1.0, "%");
+    let began = Instant::now();
+    std::thread::scope(|scope| {
+        let read = |reader: &mut RespClient| {
+            while began.elapsed() < HELD {
+                call(reader, "FT.SEARCH i * LIMIT 0 3000").map_err(|error| error.to_string())?;
+            }
+            Ok::<(), String>(())
+        };
+        let threads = Vec::from_iter(readers.iter_mut().map(|reader| scope.spawn(move || read(reader))));
+        threads
+            .into_iter()
+            .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })?;
+    report.at_most("keys evicted for large pages", 100.0 * (1.0 - keys(client)? / left), 1.0, "%");
+    Ok(())
 }
 
 /// Each request names a field of 1 MB many times.

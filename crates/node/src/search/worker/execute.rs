@@ -57,7 +57,7 @@ impl LocalRunner<'_> {
                 }
             };
             let mut job = SearchJob::new(search, self.env.now, time_max);
-            job.advance(self.env.now);
+            job.advance(self.env.now, &*self.env.node.platform);
             self.queues.searches.keep(reply_to, job);
         }
 

@@ -247,7 +247,8 @@ fn merge(env: &mut Env, state: &mut Searching, parts: Vec<Vec<u8>>) -> Option<Me
     let (version, began, clock) = (state.request.version, state.began, env.node.clock.clone());
     let (bytes_max, seed) = (result_bytes_max(&env.memory.usage), env.random.next_u64());
     let cursors = Arc::clone(&env.shared.indexes.cursors);
-    Some(Box::pin(async move {
+    let held_bytes = parts.iter().map(|part| part.capacity() as i64).sum();
+    let running = Box::pin(async move {
         let (mut bytes, pace) = (Vec::new(), &mut Pace::default());
         let reply = &mut Reply::new(&mut bytes, version);
         let outcome = async {
@@ -267,7 +268,8 @@ fn merge(env: &mut Env, state: &mut Searching, parts: Vec<Vec<u8>>) -> Option<Me
             reply.error(&with_code(why));
         }
         bytes
-    }))
+    });
+    Some(MergeJob { running, held_bytes })
 }
 
 /// A share that was split on its way has several results.

@@ -101,7 +101,7 @@ pub(crate) fn search_answered(
 }
 
 fn merge(worker: &mut Worker, job: MergeJob, reply_to: ReplyTo) {
-    let reply = worker.queues.searches.begin_merge(job, reply_to, worker.env.now);
+    let reply = worker.queues.searches.begin_merge(job, reply_to, worker.env.now, &*worker.env.node.platform);
     worker.queues.deliveries.extend(reply.map(|bytes| (reply_to, Delivery::Bytes(bytes))));
 }
 
