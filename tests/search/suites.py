@@ -16,7 +16,7 @@ EXCEPTIONS = {
     "test_voyageai_": "It tests the client of an outside service.",
     "under_a_read_write_acl": ALLOWS_MORE,
     "test_exists_under_acl_without_admin_commands": ALLOWS_MORE,
-    "test_semantic_router.py::test_different_vector_dtypes": "It sends 32-bit vectors to an index of 16-bit ones.",
+    "test_semantic_router.py::test_different_vector_dtypes": "It sends FLOAT32 to a BFLOAT16 index.",
     "test_migrate_status_and_run_and_create_cli": "It connects to port 6380, whatever it is told.",
     "test_migrate_rollback_cli_dry_run": "It connects to port 6380, whatever it is told.",
 }
