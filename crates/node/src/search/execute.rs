@@ -89,9 +89,11 @@ impl SearchJob {
         let time_max =
             search.request.as_ref().and_then(|it| it.timeout).map_or(time_max, |own| own.min(time_max));
         let search = Arc::new(search);
-        let found = Arc::clone(&search).run(time_max);
+        let own = Arc::clone(&search);
         SearchJob {
-            running: Some(Box::pin(async { Ok(found.await?.encode(&mut Pace::default()).await) })),
+            running: Some(Box::pin(async move {
+                Ok(own.run(time_max).await?.encode(&mut Pace::default()).await)
+            })),
             search,
             result: None,
             began: now,

@@ -8,6 +8,9 @@ use half::{bf16, f16};
 const DIMENSIONS_MAX: usize = 32_768;
 const LINKS_MAX: usize = 128;
 pub(crate) const EF_MAX: usize = 4_096;
+/// The least width of a walk into a range. Under inner product, the graph is linked by another distance than the walk's.
+const RANGE_EF: usize = 16;
+const INNER_PRODUCT_RANGE_EF: usize = 40;
 /// A smaller cosine distance is computed from the difference, so that rounding does not part a vector from itself.
 const NEAR_COSINE: f32 = 1e-4;
 
@@ -101,6 +104,15 @@ impl VectorField {
         })
     }
 
+    /// The width of the walk that leads into a range.
+    pub(super) fn range_ef(&self) -> usize {
+        self.ef_runtime.max(if self.metric == Metric::InnerProduct {
+            INNER_PRODUCT_RANGE_EF
+        } else {
+            RANGE_EF
+        })
+    }
+
     pub(crate) fn type_name(&self) -> &'static str {
         COMPONENTS[self.component as usize].0
     }
@@ -147,10 +159,12 @@ impl VectorField {
     fn checked(&self, mut single: Vec<f32>) -> Result<Vector> {
         if single.len() != self.dimensions {
             return Err(format!("has {} dimensions, and the index needs {}", single.len(), self.dimensions));
-        } else if !single.iter().fold(true, |fits, component| fits & component.is_finite()) {
+        }
+        let square = dot(&single, &single);
+        if !square.is_finite() && !single.iter().all(|component| component.is_finite()) {
             return Err(format!("has a component that is no number or beyond {:e}", f32::MAX));
         }
-        match (self.metric == Metric::Cosine).then(|| dot(&single, &single)) {
+        match (self.metric == Metric::Cosine).then_some(square) {
             Some(square) if square.is_normal() => single.iter_mut().for_each(|it| *it /= square.sqrt()),
             // Single precision cannot hold the square.
             Some(_) => single = normalized(widened(&single)).iter().map(|it| *it as f32).collect(),

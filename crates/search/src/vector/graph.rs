@@ -167,17 +167,19 @@ impl Graph {
         back.into_iter().for_each(|(other, level)| self.add_link(other, id, level));
     }
 
-    /// About the `ef` nearest linked vectors that it `accepts`, and all within the radius. `None` if it has given up.
+    /// About the `ef` nearest linked vectors that it `accepts`, or else all within a radius. `None` if it has given up.
     pub(super) fn search(
         &self,
         point: &Point,
         ef: usize,
-        radius: f32,
+        radius: Option<f32>,
         accepts: &dyn Fn(u32) -> bool,
     ) -> Option<Vec<u32>> {
-        let goal = Goal { distance: |other: &Point| point.rough_distance(other), ef, radius, accepts };
+        let distance = |other: &Point| point.rough_distance(other);
+        let goal = Goal { distance, ef, radius: radius.unwrap_or(f32::MIN), accepts };
         let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0)?, 0);
-        has_ended.then(|| found.into_iter().map(Near::id).collect())
+        let is_within = |it: &Near| radius.is_none_or(|radius| it.distance() <= radius);
+        has_ended.then(|| found.into_iter().take_while(is_within).map(Near::id).collect())
     }
 
     /// The nearest node above a level, or else the top one.
@@ -203,9 +205,11 @@ impl Graph {
             std::mem::replace(word, *word | bit) & bit == 0
         };
         is_new(from.id());
-        let mut open = BinaryHeap::from([Reverse(from)]);
-        let mut found: BinaryHeap<Near> = accepts(from.id()).then_some(from).into_iter().collect();
-        let (mut fresh, mut measured) = (Vec::new(), 0);
+        let (mut fresh, mut measured) = (Vec::with_capacity(self.links_max(level)), 0);
+        let room = ef.min(MEASURED_MAX) + fresh.capacity();
+        let (mut open, mut found) = (BinaryHeap::with_capacity(2 * room), BinaryHeap::with_capacity(room));
+        open.push(Reverse(from));
+        found.extend(accepts(from.id()).then_some(from));
         let is_near = |found: &BinaryHeap<Near>, near: &Near| {
             found.len() < ef || found.peek().is_some_and(|last| *near <= edge.max(*last))
         };

@@ -9,6 +9,8 @@ use stdx::prefetch::prefetch_address;
 const QUANTIZED_DIMENSIONS_MIN: usize = 128;
 /// More than floating-point arithmetic can change a sum by, as a share of the sizes of its terms.
 const ROUNDING_MAX: f32 = 1e-4;
+/// The sum of this and a small number has the nearest integer to that number in its lowest bits.
+const ROUNDER: f32 = (3 << 22) as f32;
 const LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES_MAX: usize = 512;
 
@@ -57,9 +59,11 @@ impl Point {
                 if vector.double.is_empty() { 0.0 } else { (length * f32::EPSILON).max(f32::MIN_POSITIVE) };
             return Point { components: Components::Floats(exact.into()), length, error, metric };
         }
-        let scale = exact.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
+        // Unlike comparisons and casts of floats, these forms are vectorised.
+        let scale = f32::from_bits(exact.iter().fold(0, |most, it| it.abs().to_bits().max(most)))
+            / f32::from(i8::MAX);
         let bytes: Box<[i8]> =
-            exact.iter().map(|it| ((it / scale + 0.5f32.copysign(*it)) as i8).max(-i8::MAX)).collect();
+            exact.iter().map(|it| ((it / scale + ROUNDER).to_bits() as i8).max(-i8::MAX)).collect();
         let rounded: Vec<f32> = bytes.iter().map(|it| f32::from(*it) * scale).collect();
         let error = squared_distance(exact, &rounded).sqrt().max(f32::MIN_POSITIVE);
         Point { components: Components::Bytes(bytes, scale), length, error, metric }

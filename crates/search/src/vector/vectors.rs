@@ -9,8 +9,6 @@ use stdx::prefetch::prefetch;
 const NONE: u32 = u32::MAX;
 /// The least width of a search unless its query names one. Redis's default of 10 misses every tenth neighbour.
 const EF_MIN: usize = 64;
-/// The width of the search that leads into a range.
-const RANGE_EF: usize = 40;
 /// A scan prefetches the vector so many documents ahead.
 const PREFETCHED_AHEAD: usize = 6;
 
@@ -116,8 +114,7 @@ impl Vectors {
     ) -> Option<Vec<u32>> {
         let mut ef = ef.unwrap_or(self.field.ef_runtime.max(EF_MIN).max(2 * count)).max(count).max(1);
         loop {
-            let found =
-                self.graph.search(point, ef, f32::MIN, &|id| accepts(self.owners[id as usize].slot))?;
+            let found = self.graph.search(point, ef, None, &|id| accepts(self.owners[id as usize].slot))?;
             let slots = self.slots_of(&found);
             if found.len() < ef {
                 return None;
@@ -133,12 +130,7 @@ impl Vectors {
     pub(crate) fn within(&self, point: &Point, radius: f64, epsilon: Option<f64>) -> Option<Vec<u32>> {
         let reach =
             radius * (1.0 + epsilon.unwrap_or(self.field.epsilon)) + f64::from(point.estimate(point).error);
-        Some(self.slots_of(&self.graph.search(
-            point,
-            RANGE_EF.max(self.field.ef_runtime),
-            reach as f32,
-            &|_| true,
-        )?))
+        Some(self.slots_of(&self.graph.search(point, self.field.range_ef(), Some(reach as f32), &|_| true)?))
     }
 
     /// The slots that no walk may find yet.

@@ -14,7 +14,6 @@ use crate::worker::route::{attempt_routed, run_here};
 use commands::top_keys::count_asked;
 use commands::{Flags, Merge, Properties, Run};
 use protocol::Reply;
-use std::collections::BTreeMap;
 use stdx::{NodeId, PartitionId};
 
 /// Splits a command over partitions by primary, unless all of them have the same one.
@@ -87,9 +86,15 @@ pub(super) fn scatter_nodes(
 
 /// Partitions by their primaries, in their order; `None` if one has none.
 pub(crate) fn shares_of(env: &Env, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
-    let mut shares: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
+    let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
     for &partition in partitions {
-        shares.entry(env.routing.primary(partition)?).or_default().push(partition);
+        let primary = env.routing.primary(partition)?;
+        let at = shares.iter().position(|(node, _)| *node == primary).unwrap_or_else(|| {
+            shares.push((primary, Vec::with_capacity(partitions.len() / (shares.len() + 1))));
+            shares.len() - 1
+        });
+        shares[at].1.push(partition);
     }
-    Some(shares.into_values().collect())
+    shares.sort_unstable_by_key(|(node, _)| *node);
+    Some(shares.into_iter().map(|(_, share)| share).collect())
 }

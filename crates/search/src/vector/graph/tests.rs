@@ -22,7 +22,7 @@ fn recall(graph: &mut Graph, mut draw: impl FnMut() -> Point) -> [usize; 2] {
             let ids = graph.search(&point, ef, radius, &|_| true).unwrap();
             ids.iter().filter(|id| graph.point(**id).rough_distance(&point) <= all[9]).take(10).count()
         };
-        [right[0] + found(64, f32::MIN), right[1] + found(40, all[9])]
+        [right[0] + found(64, None), right[1] + found(graph.field.range_ef(), Some(all[9]))]
     })
 }
 
