@@ -193,7 +193,7 @@ impl Partition {
             effect.key().is_none_or(|key| at.hash() == self.hash(key)),
             "the hash is that of the key"
         );
-        if self.has_slow_writes.get() {
+        if self.has_slow_writes.get() || self.indexed.may_concern(effect) {
             self.apply_slowly(effect, at, now)
         } else {
             self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)))

@@ -173,6 +173,20 @@ fn a_slow_aggregation_holds_up_neither_a_write_nor_a_search_that_sees_it() {
 }
 
 #[test]
+fn a_string_takes_the_only_document_of_its_partition_out_of_the_index() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    for is_indexed in [false, true, false] {
+        cluster.call(client, "DEL k");
+        cluster.check(client, "HSET k n 1", "(1)");
+        if is_indexed {
+            cluster.check(client, "FT.SEARCH i * LIMIT 0 0", "[(1)]");
+        }
+        cluster.check(client, "SET k v", "OK");
+        cluster.check(client, "FT.SEARCH i * LIMIT 0 0", "[(0)]");
+    }
+}
+
+#[test]
 fn info_names_the_latest_key_that_any_node_could_not_index() {
     let (mut cluster, [client, ..]) = with_index(1);
     for nth in 0..12 {

@@ -122,8 +122,7 @@ impl Partition {
         let has_observers = self.has_checkpoints()
             || self.probes.is_some()
             || self.hooks.is_attached()
-            || self.compression.is_some()
-            || !self.indexed.is_empty();
+            || self.compression.is_some();
         let is_copying = self.incoming.is_some() || !self.outgoing.is_empty();
         self.has_slow_writes.set(has_observers || is_copying || self.is_recording || self.has_invalidations);
     }

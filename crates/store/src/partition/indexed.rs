@@ -79,14 +79,20 @@ pub(super) struct Indexes {
     pub(super) bytes: Vec<(u8, u64)>,
 }
 
-/// A key that is about to change: its longest prefix in the table, and [`Partition::is_json`].
+/// A key that is about to change, and may be in an index: its [`Partition::is_json`].
 #[derive(Clone, Copy)]
-pub(super) struct Covered(usize, Option<bool>);
+pub(super) struct Covered(Option<bool>);
 
 impl Indexes {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.table.is_none()
+    }
+
+    /// A string is in no index, so it matters only where it may replace a document.
+    #[inline(always)]
+    pub(super) fn may_concern(&self, effect: &Effect<'_>) -> bool {
+        !self.is_empty() && !(matches!(effect, Effect::SetString { .. }) && self.all.is_empty())
     }
 
     /// Changes one, which may be new, and counts its memory again.
@@ -176,7 +182,6 @@ impl Partition {
         dropped.into_iter().for_each(|(_, it)| self.indexed.recount(it.keys.db, it.bytes(), 0));
         self.indexed.table = (!table.indexes().is_empty()).then(|| (Arc::clone(table), id));
         added.iter().for_each(|keys| self.reset_index(keys, id));
-        self.refresh_write_path();
     }
 
     /// What has changed since the last call.
@@ -221,26 +226,21 @@ impl Partition {
         self.indexed.bytes.iter().filter(|it| db.is_none_or(|db| it.0 == db)).map(|it| it.1).sum()
     }
 
-    /// `None` if no index has the prefix of a key.
+    /// `None` if no index has a prefix that begins like the key.
     #[inline]
     pub(super) fn covered(&self, db: u8, key: &[u8], at: Locator) -> Option<Covered> {
-        Some(Covered(self.indexed.table.as_ref()?.0.longest_prefix(db, key)?, self.is_json(db, key, at)))
+        self.indexed.table.as_ref()?.0.may_have(key).then(|| Covered(self.is_json(db, key, at)))
     }
 
     /// After the change.
     #[inline(never)]
-    pub(super) fn note_for_indexes(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        at: Locator,
-        Covered(prefix, before): Covered,
-    ) {
-        let (after, len) = (self.is_json(db, key, at), self.len(db));
+    pub(super) fn note_for_indexes(&mut self, db: u8, key: &[u8], at: Locator, Covered(before): Covered) {
+        let after = self.is_json(db, key, at);
         let Some((table, partition)) = self.indexed.table.take_if(|_| before.or(after).is_some()) else {
             return;
         };
-        for keys in table.indexes_of(prefix).filter(|keys| [before, after].contains(&Some(keys.is_json))) {
+        let len = self.len(db);
+        for keys in table.indexes_of(db, key).filter(|keys| [before, after].contains(&Some(keys.is_json))) {
             self.indexed.change(keys, partition, |indexed| {
                 indexed.note(key, len);
                 indexed.new_keys +=
@@ -254,7 +254,8 @@ impl Partition {
     #[inline(never)]
     fn is_json(&self, db: u8, key: &[u8], at: Locator) -> Option<bool> {
         let database = self.database(db)?;
-        match crate::EntryRef::new(database, database.table().find(at, key)?, stdx::Wall(0)).type_name() {
+        let record = database.table().find(at, key).filter(|record| record.string().is_none())?;
+        match crate::EntryRef::new(database, record, stdx::Wall(0)).type_name() {
             "hash" => Some(false),
             name => (name == "ReJSON-RL").then_some(true),
         }

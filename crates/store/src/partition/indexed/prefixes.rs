@@ -53,17 +53,15 @@ impl IndexTable {
         self.indexes.binary_search_by_key(&id, |it| it.id).is_ok()
     }
 
-    /// Its position.
+    /// False if the first byte of a key rules all of them out.
     #[inline]
-    pub(super) fn longest_prefix(&self, db: u8, key: &[u8]) -> Option<usize> {
-        key.first()
-            .is_none_or(|first| self.is_first_byte[usize::from(*first)])
-            .then(|| self.search(db, key))?
+    pub(super) fn may_have(&self, key: &[u8]) -> bool {
+        key.first().is_none_or(|first| self.is_first_byte[usize::from(*first)])
     }
 
-    /// The indexes for a key with this longest prefix.
-    pub(super) fn indexes_of(&self, prefix: usize) -> impl Iterator<Item = &Arc<IndexedKeys>> {
-        self.with_parents(Some(prefix))
+    /// The indexes that have a prefix of a key.
+    pub(super) fn indexes_of(&self, db: u8, key: &[u8]) -> impl Iterator<Item = &Arc<IndexedKeys>> + use<'_> {
+        self.with_parents(self.search(db, key))
             .flat_map(|at| self.prefixes[at].indexes.iter().map(|it| &self.indexes[*it]))
     }
 
@@ -98,12 +96,8 @@ mod tests {
             };
             let table = IndexTable::new((0..len).map(index).collect());
             for (db, key) in (0..300).map(|nth| (nth as u8 % 3, draw(8))) {
-                let mut found = Vec::from_iter(
-                    table
-                        .longest_prefix(db, key.as_bytes())
-                        .into_iter()
-                        .flat_map(|it| table.indexes_of(it).map(|it| it.id as usize)),
-                );
+                let indexes = table.indexes_of(db, key.as_bytes()).filter(|_| table.may_have(key.as_bytes()));
+                let mut found = Vec::from_iter(indexes.map(|it| it.id as usize));
                 found.sort_unstable();
                 let has = |at: &usize| table.indexes[*at].db == db && table.indexes[*at].has(key.as_bytes());
                 assert_eq!(found, Vec::from_iter((0..len as usize).filter(has)), "{key}");
