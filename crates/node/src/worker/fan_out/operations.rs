@@ -145,6 +145,21 @@ impl<T: Continuation> Operations<T> {
         self.running.get_mut(key)
     }
 
+    /// The replies that wait for the other parts of their operations.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        let bytes = |part: &Part| match part {
+            Part::Waiting => 0,
+            Part::Gated { reply, .. } | Part::Done(reply) => reply.capacity(),
+        };
+        self.running
+            .keys()
+            .into_iter()
+            .filter_map(|key| self.running.get(key))
+            .flat_map(|it| &it.parts)
+            .map(bytes)
+            .sum()
+    }
+
     /// Whether a query may have to be sent again, or may time out.
     pub(crate) fn needs_timer(&self) -> bool {
         !self.repeating.is_empty()
