@@ -38,6 +38,8 @@ const INDEXED_CHANGES_MAX: usize = 4;
 pub(crate) struct Indexes {
     common: Arc<Common>,
     all: RwLock<BTreeMap<u64, Arc<LiveIndex>>>,
+    /// That of the stores that they follow.
+    version: AtomicU64,
     /// They take turns in the background, from this id on.
     turn: AtomicU64,
     pub(crate) cursors: Arc<Cursors>,
@@ -46,18 +48,24 @@ pub(crate) struct Indexes {
 
 impl Indexes {
     pub(crate) fn new(node: &Arc<LocalNode>, usage: &Arc<Usage>, store_limits: &Arc<StoreLimits>) -> Indexes {
-        let (bytes, news, all, turn, cursors, handovers) = Default::default();
+        let (bytes, news, all, version, turn, cursors, handovers) = Default::default();
         let (node, usage, store_limits) = (Arc::clone(node), Arc::clone(usage), Arc::clone(store_limits));
         let common = Arc::new(Common { node, usage, store_limits, bytes, news });
-        Indexes { common, all, turn, cursors, handovers }
+        Indexes { common, all, version, turn, cursors, handovers }
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<Arc<LiveIndex>> {
         self.all.read().get(&id).cloned()
     }
 
+    /// A worker with an older [`Stores::version`] may name indexes that are gone.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Relaxed)
+    }
+
     /// Creates and drops indexes, before any worker routes by that map.
     pub(crate) fn follow(&self, stores: &Stores) {
+        self.version.store(stores.version(), Relaxed);
         let mut dropped = self.all.read().clone();
         if dropped.keys().eq(stores.indexes().keys()) {
             return;

@@ -74,6 +74,7 @@ pub(crate) fn begin(
     let beginning = definitions::check_access(env, call, op, allowed.as_ref()).and_then(|()| match op {
         // Without a lease this node may lack the newest definitions.
         _ if env.routing.partitions() == 0 || !env.node.may_serve(env.now) => Ok(None),
+        _ if is_behind(env) => Ok(None),
         SearchOp::CursorRead | SearchOp::CursorDelete => cursors::begin(env, call, op, reply),
         _ => match definitions::begin(env, call, op, allowed.as_ref(), reply)? {
             None => begin_search(env, call, op, transaction, reply),
@@ -84,6 +85,11 @@ pub(crate) fn begin(
         reply.error(&error);
         Some(Begun::Replied)
     })
+}
+
+/// The node's indexes follow a map before this worker does, and `FT.ALTER` gives one another id.
+fn is_behind(env: &Env) -> bool {
+    env.shared.indexes.version() > env.routing.map.stores().version()
 }
 
 fn with_code(why: String) -> String {
@@ -104,8 +110,9 @@ fn begin_search(
     reply: &mut Reply<'_>,
 ) -> Beginning {
     let Invocation { args, meta, .. } = *call;
-    let (index, schema) =
-        index_named(env, meta.db, args.at(1)).ok_or_else(|| unknown_index(op, args.at(1)))?;
+    let Some((index, schema)) = index_named(env, meta.db, args.at(1)) else {
+        return if is_behind(env) { Ok(None) } else { Err(unknown_index(op, args.at(1))) };
+    };
     let mut parsed = request_of(op, args.as_slice(), &schema).map_err(with_code)?;
     if let (SearchOp::Explain | SearchOp::ExplainLines, Some(parsed)) = (op, &parsed) {
         search::reply_explained(parsed, &schema, op == SearchOp::ExplainLines, reply);
