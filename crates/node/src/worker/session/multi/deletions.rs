@@ -13,14 +13,15 @@ pub(super) const DELETES_LATER_WRITE: &str =
 pub(super) fn before_own_writes(env: &Env, queue: &[Queued]) -> Vec<usize> {
     let is_refused = |at: &usize| {
         queue[*at].waits_for_transactions()
-            && deleted_keys(env, &queue[*at], &queue[..*at])
+            && deleted_keys(env, queue, *at)
                 .is_some_and(|(db, prefixes)| queue[at + 1..].iter().any(|it| may_write(it, db, &prefixes)))
     };
     (0..queue.len()).filter(is_refused).collect()
 }
 
 /// Their database, or `None` for any, and their prefixes.
-fn deleted_keys(env: &Env, queued: &Queued, earlier: &[Queued]) -> Option<(Option<u8>, Vec<String>)> {
+fn deleted_keys(env: &Env, queue: &[Queued], at: usize) -> Option<(Option<u8>, Vec<String>)> {
+    let (queued, earlier) = (&queue[at], &queue[..at]);
     let (stores, argv, all) = (env.routing.map.stores(), queued.argv.slices(), || vec![String::new()]);
     if queued.deletes_documents() {
         // An earlier command may define the name anew.
@@ -34,10 +35,12 @@ fn deleted_keys(env: &Env, queued: &Queued, earlier: &[Queued]) -> Option<(Optio
         Some((Some(queued.db), index.schema.prefixes.clone()))
     } else if queued.command.name != "store|drop" {
         None
-    } else if earlier.iter().any(Queued::changes_store) {
+    } else if queue.iter().filter(|it| it.changes_store()).count() > 1 {
         Some((None, all()))
     } else {
-        Some((Some(stores.named(argv.get(2)?)?.db), all()))
+        // Any other database ends with its store, so no order would keep the write.
+        let db = stores.named(argv.get(2)?)?.db;
+        (u16::from(db) < env.shared.databases()).then(|| (Some(db), all()))
     }
 }
 
