@@ -61,14 +61,16 @@ fn full_cache(context: &Context, report: &mut Report) -> Result<()> {
     let connect = || RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT);
     let (client, mut readers) =
         (&mut connect()?, (0..READERS).map(|_| connect()).collect::<std::io::Result<Vec<_>>>()?);
-    for command in [
-        "CONFIG SET maxmemory 32mb maxmemory-policy allkeys-lru compression no",
-        "FT.CREATE i SCHEMA n NUMERIC",
-    ] {
+    for command in ["CONFIG SET maxmemory 32mb maxmemory-policy allkeys-lru", "FT.CREATE i SCHEMA n NUMERIC"]
+    {
         call(client, command)?;
     }
     for batch in 0..100 {
-        let write = |key: u32| words(&format!("HSET {key} n {key} t {}", "x".repeat(400)));
+        let write = |key: u32| {
+            let mut random = Random::seeded(key.into());
+            let value = String::from_iter((0..50).map(|_| format!("{:016x}", random.next_u64())));
+            words(&format!("HSET {key} n {key} t {value}"))
+        };
         exchange(client, &Vec::from_iter((batch * 1_000..(batch + 1) * 1_000).map(write)))?;
     }
     let keys = |client: &mut RespClient| -> Result<f64> {
