@@ -117,7 +117,7 @@ impl Partition {
     }
 
     /// Call when an observer, an undo log or an invalidation comes or goes. While there is none,
-    /// [`Partition::apply`] skips the notification.
+    /// [`Partition::apply`] skips the notification, unless an index needs it.
     pub(super) fn refresh_write_path(&mut self) {
         let has_observers = self.has_checkpoints()
             || self.probes.is_some()
