@@ -5,37 +5,46 @@ use crate::base::Queued;
 use crate::memory::store_limits::grown_database;
 use crate::worker::env::Env;
 use commands::{Args, Flags, Run};
+use std::collections::BTreeMap;
 
 pub(super) const DELETES_LATER_WRITE: &str =
     "ERR this command could delete what a later one of the MULTI writes; send it before MULTI";
 
 /// The positions of those to refuse.
 pub(super) fn before_own_writes(env: &Env, queue: &[Queued]) -> Vec<usize> {
+    let Some(first) = queue.iter().position(Queued::waits_for_transactions) else { return Vec::new() };
+    let defines =
+        |it: &Queued| matches!(it.command.run, Run::Search(_)) && !it.command.flags.has(Flags::READONLY);
+    let first_definition = queue.iter().position(defines).unwrap_or(queue.len());
+    let store_changes = queue.iter().filter(|it| it.changes_store()).count();
+    // Any number of drops name only a few sets of keys: one for each database, and those of one index.
+    let mut last_writes = BTreeMap::new();
     let is_refused = |at: &usize| {
-        queue[*at].waits_for_transactions()
-            && deleted_keys(env, queue, *at)
-                .is_some_and(|(db, prefixes)| queue[at + 1..].iter().any(|it| may_write(it, db, &prefixes)))
+        // Another command may give the name to another index or store.
+        let may_be_renamed =
+            if queue[*at].deletes_documents() { first_definition < *at } else { store_changes > 1 };
+        deleted_keys(env, &queue[*at], may_be_renamed).is_some_and(|keys| {
+            let last_write = last_writes.entry(keys).or_insert_with_key(|(db, prefixes)| {
+                queue.iter().rposition(|it| may_write(it, *db, prefixes))
+            });
+            *last_write > Some(*at)
+        })
     };
-    (0..queue.len()).filter(is_refused).collect()
+    (first..queue.len()).filter(|at| queue[*at].waits_for_transactions()).filter(is_refused).collect()
 }
 
 /// Their database, or `None` for any, and their prefixes.
-fn deleted_keys(env: &Env, queue: &[Queued], at: usize) -> Option<(Option<u8>, Vec<String>)> {
-    let (queued, earlier) = (&queue[at], &queue[..at]);
+fn deleted_keys(env: &Env, queued: &Queued, may_be_renamed: bool) -> Option<(Option<u8>, Vec<String>)> {
     let (stores, argv, all) = (env.routing.map.stores(), queued.argv.slices(), || vec![String::new()]);
     if queued.deletes_documents() {
-        // An earlier command may define the name anew.
-        if earlier
-            .iter()
-            .any(|it| matches!(it.command.run, Run::Search(_)) && !it.command.flags.has(Flags::READONLY))
-        {
+        if may_be_renamed {
             return Some((Some(queued.db), all()));
         }
         let index = env.shared.indexes.get(stores.index_named(queued.db, argv.get(1)?)?)?;
         Some((Some(queued.db), index.schema.prefixes.clone()))
     } else if queued.command.name != "store|drop" {
         None
-    } else if queue.iter().filter(|it| it.changes_store()).count() > 1 {
+    } else if may_be_renamed {
         Some((None, all()))
     } else {
         // Any other database ends with its store, so no order would keep the write.
