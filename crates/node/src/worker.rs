@@ -367,7 +367,9 @@ impl Worker {
         let (now, timeout) = (self.env.now, self.env.node.config.forward_timeout);
         let platform = &*self.env.node.platform;
         self.queues.should_retry |= self.queues.searches.advance(now, timeout, platform);
-        self.queues.deliveries.extend(self.queues.searches.advance_merge(now, timeout, platform));
+        let merged = self.queues.searches.advance_merge(now, timeout, platform);
+        self.queues.should_retry |= merged.is_some();
+        self.queues.deliveries.extend(merged);
         self.end_turn();
     }
 

@@ -5,8 +5,10 @@ pub(crate) mod route;
 
 use crate::Platform;
 use crate::base::{Delivery, ReplyTo};
+use crate::partition::Blocker;
 use crate::search::LiveIndex;
 use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
+use crate::worker::deferred::Deferred;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -32,6 +34,26 @@ impl MergeJob {
     }
 }
 
+/// The indexes for which a share still waits for its turn, in one pass over the deferred requests. Later shares for
+/// them are not tried: with thousands of clients, that would take more time than the searches.
+#[derive(Default)]
+pub(crate) struct WaitingSearches(Vec<(u8, Box<[u8]>)>);
+
+impl WaitingSearches {
+    /// Takes a request that has been tried, and stays deferred.
+    pub(crate) fn note(&mut self, searches: &Searches, deferred: &Deferred) {
+        self.0.extend(searches.awaited_index(deferred).map(|(db, name)| (db, name.into())));
+    }
+
+    /// Whether a request is such a later share.
+    pub(crate) fn holds_back(&self, searches: &Searches, deferred: &Deferred) -> bool {
+        !self.0.is_empty()
+            && searches
+                .awaited_index(deferred)
+                .is_some_and(|awaited| self.0.iter().any(|(db, name)| (*db, &**name) == awaited))
+    }
+}
+
 /// Each in the order of their next steps.
 #[derive(Default)]
 pub(crate) struct Searches {
@@ -47,6 +69,13 @@ impl Searches {
             job.result.is_none() && (job.has_begun() || std::ptr::eq(&*job.search.index, index))
         };
         self.shares.iter().filter(|(_, job)| counts(job)).count() + self.merges.len() >= JOBS_MAX
+    }
+
+    /// The database and the name of the index, if a request is a share that waits for its turn.
+    fn awaited_index<'a>(&self, deferred: &'a Deferred) -> Option<(u8, &'a [u8])> {
+        let waits = deferred.blocker == Some(Blocker::Searches) && self.get(deferred.reply_to).is_none();
+        let request = deferred.message.as_command().filter(|_| waits)?;
+        Some((request.db, request.argv.iter().nth(1)?))
     }
 
     /// Does its first step, and returns the reply if that was all.

@@ -10,7 +10,7 @@
 //! mark wants. Commands outside transactions take no locks and ignore marks; their own count as oldest.
 
 use crate::base::errors::BUSY;
-use crate::base::{IdHasher, TransactionId};
+use crate::base::{Cause, IdHasher, TransactionId};
 use commands::{Command, Flags, Properties, Run};
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -117,6 +117,20 @@ pub(crate) enum Blocker {
     Advancing,
     /// Neither is it for woken clients that are being served one after the other.
     MovingQueue,
+    /// Nor is it for a share of a search that runs in steps, or waits for its turn: each has a time limit of its own.
+    Searches,
+}
+
+impl Blocker {
+    /// Whether the timeout of a request begins again while it waits for this.
+    pub(crate) fn makes_progress(self) -> bool {
+        self >= Blocker::Advancing
+    }
+
+    /// What that wait counts as in the latency of the request.
+    pub(crate) fn cause(self) -> Cause {
+        if self == Blocker::Searches { Cause::QUEUE } else { Cause::LOCK }
+    }
 }
 
 /// What a coordinator's heartbeat says of its transaction, from feature level 9.

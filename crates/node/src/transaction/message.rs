@@ -390,7 +390,7 @@ impl Response<'_> {
             Refused::TimedOut(Blocker::Busy) => b"s".to_vec(),
             Refused::TimedOut(Blocker::Advancing) => b"a".to_vec(),
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
-            Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue) => b"e".to_vec(),
+            Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue | Blocker::Searches) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
             Refused::Mispredicted => b"i".to_vec(),
             Refused::NeedsParts => b"p".to_vec(),

@@ -51,7 +51,7 @@ impl DeferredCommands {
     ) {
         env.stat(Counter::HeldBack, 1);
         let blocker = queues.blocker.take();
-        env.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
+        env.stat(Counter::TransactionWaits, u64::from(blocker.is_some_and(|it| it != Blocker::Searches)));
         self.commands.push_back(Deferred { message: message.into(), reply_to, deadline, blocker });
     }
 

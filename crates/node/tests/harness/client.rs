@@ -118,6 +118,14 @@ impl Cluster {
         self.send_words(client, &words);
     }
 
+    /// Has its worker run a command at once, by the map and the time with which its last turn began.
+    pub(crate) fn send_within_turn(&mut self, client: ClientId, command: &str) {
+        self.write_at_once(client);
+        self.send(client, command);
+        let client = &mut self.clients[client.0];
+        client.write_to(&mut self.nodes[client.node].workers[client.worker], &mut self.random);
+    }
+
     /// Writes a command.
     pub(crate) fn send_words(&mut self, client: ClientId, words: &[&[u8]]) {
         protocol::encode_command(&mut self.clients[client.0].outgoing, words);

@@ -128,6 +128,60 @@ fn searches_that_wait_for_an_index_outlast_moves() {
     });
 }
 
+/// It takes several steps at each primary.
+const SLOW: &str = "FT.AGGREGATE i * LOAD 1 t APPLY strlen(upper(@t)) AS x GROUPBY 0 REDUCE COUNT 0 AS all";
+
+/// More searches than the nodes can answer within their `forward-timeout`.
+fn with_many_waiting() -> (Cluster, Vec<ClientId>) {
+    let forward_timeout = Duration::from_millis(400);
+    let mut cluster = Cluster::settled(Setup { forward_timeout, workers: 1, ..Setup::default() });
+    let clients = Vec::from_iter((0..300).map(|nth| cluster.connect(nth % 2)));
+    cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+    write_long_documents(&mut cluster, clients[0], 200);
+    cluster.round_max = Duration::from_millis(2);
+    clients.iter().for_each(|client| cluster.send(*client, SLOW));
+    cluster.run(forward_timeout + forward_timeout / 4);
+    (cluster, clients)
+}
+
+#[test]
+fn a_search_waits_for_its_turn_as_long_as_others_are_answered() {
+    stdx::planted::guards_against(&["time-searches-out-in-line"], || {
+        let (mut cluster, clients) = with_many_waiting();
+        for client in clients {
+            assert_eq!(text(&cluster.wait(client)), r#"[(1) ["all" "200"]]"#);
+        }
+    });
+}
+
+#[test]
+fn it_begins_again_if_its_index_is_altered_meanwhile() {
+    stdx::planted::guards_against(&["miss-an-altered-index"], || {
+        let (mut cluster, clients) = with_many_waiting();
+        let admin = cluster.connect(2);
+        cluster.check(admin, "FT.ALTER i SCHEMA ADD g TAG", "OK");
+        for client in clients {
+            assert_eq!(text(&cluster.wait(client)), r#"[(1) ["all" "200"]]"#);
+        }
+    });
+}
+
+#[test]
+fn a_search_finds_an_index_that_is_altered_in_the_middle_of_a_turn() {
+    stdx::planted::guards_against(&["route-a-search-by-an-older-map"], || {
+        let (mut cluster, [client, admin, _]) = with_index(1);
+        cluster.check(client, "HSET k n 1", "(1)");
+        cluster.nodes[0].paused = true;
+        let before = cluster.control.map.version;
+        cluster.send(admin, "FT.ALTER i SCHEMA ADD g TAG");
+        cluster.until("it is agreed", |cluster| cluster.control.map.version != before);
+        cluster.deliver_map(0);
+        cluster.send_within_turn(client, ALL);
+        cluster.nodes[0].paused = false;
+        assert_eq!(text(&cluster.wait(client)), r#"[(1) "k"]"#);
+    });
+}
+
 #[test]
 fn a_drop_in_a_multi_is_refused_only_where_it_would_delete_a_later_write() {
     const DROP: &str = "FT.DROPINDEX j DD";

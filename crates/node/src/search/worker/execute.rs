@@ -1,7 +1,7 @@
 //! This node's share of a search.
 
 use crate::execute::Executed;
-use crate::partition::Refusal;
+use crate::partition::{Blocker, Refusal};
 use crate::search::execute::{
     Search, SearchJob, Status, TIME_SHARE, partitions_of, result_bytes_max, timed_out_waiting,
 };
@@ -31,6 +31,11 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let Invocation { meta, reply_to, .. } = *call;
         let mut reply = Reply::new(out, meta.version);
+        let waits = if stdx::planted("time-searches-out-in-line") {
+            Refusal::NotNow
+        } else {
+            Refusal::Locked(Blocker::Searches)
+        };
         if self.queues.searches.get(reply_to).is_none_or(|job| job.search.routes != routes) {
             self.queues.searches.take(reply_to);
             let share = SearchShare::decode(call.args.as_slice());
@@ -40,9 +45,9 @@ impl LocalRunner<'_> {
             } else if let Some(index) = share.as_ref().and_then(|it| self.env.shared.indexes.get(it.index))
                 && self.queues.searches.is_full(&index)
             {
-                // When those before it give up waiting for the index, it does too, or it would time out in line.
+                // When those before it give up waiting for the index, it does too, or it would outlast its `TIMEOUT`.
                 if self.env.now >= *index.giving_up_until.lock() {
-                    return Err(Refusal::NotNow);
+                    return Err(waits);
                 }
                 let partitions = partitions_of(routes, &self.env.partition_locks);
                 reply.error(&format!("ERR {}", timed_out_waiting(&index, &partitions, time_max)));
@@ -61,7 +66,7 @@ impl LocalRunner<'_> {
             self.queues.searches.keep(reply_to, job);
         }
 
-        self.queues.searches.get(reply_to).and_then(|job| job.result.as_ref()).ok_or(Refusal::NotNow)?;
+        self.queues.searches.get(reply_to).and_then(|job| job.result.as_ref()).ok_or(waits)?;
         let executed = self.executor(meta, reply_to, |executor| executor.end_search(routes))?;
         match self.queues.searches.take(reply_to).and_then(|job| job.result).expect("it was just seen") {
             Ok(found) => {

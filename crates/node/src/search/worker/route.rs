@@ -90,6 +90,7 @@ pub(crate) fn begin(
 /// The node's indexes follow a map before this worker does, and `FT.ALTER` gives one another id.
 fn is_behind(env: &Env) -> bool {
     env.shared.indexes.version() > env.routing.map.stores().version()
+        && !stdx::planted("route-a-search-by-an-older-map")
 }
 
 fn with_code(why: String) -> String {
@@ -203,7 +204,11 @@ pub(crate) fn answered(
         }
         Some(error) if asks_to_repeat(error) => return None,
         // It may only have been altered.
-        Some(error) if says(error, DROPPED) && env.now < state.deadline => return None,
+        Some(error) if says(error, DROPPED) && !stdx::planted("miss-an-altered-index") => {
+            // Only the time between attempts counts, since this one may have waited long for its turn.
+            state.deadline = state.deadline + env.now.since(state.began);
+            return (env.now >= state.deadline).then(|| Next::Reply(error.clone()));
+        }
         Some(error) => return Some(Next::Reply(error.clone())),
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None if state.phase == Phase::Results && state.parsed.is_some() => {
@@ -216,7 +221,7 @@ pub(crate) fn answered(
     match (search::finish(sum_of(parts, &mut Pace::default())).0, state.phase) {
         (None, _) => reply.error(&with_code(MALFORMED.to_owned())),
         (Some(sum), Phase::Statistics) => {
-            (state.phase, state.statistics) = (Phase::Results, sum);
+            (state.phase, state.statistics, state.deadline) = (Phase::Results, sum, env.deadline());
             return shares(env, state).map(Next::Ask);
         }
         (Some(sum), Phase::KeysToDelete) => return delete_keys(env, state, &sum),

@@ -258,16 +258,10 @@ pub(super) fn retry_for_link(
     let id = deferred.reply_to.slot;
     let timeout = worker.env.node.config.forward_timeout;
     let mut routes = worker.peers.link_mut(link_id)?.deferred_routes.remove(&id)?;
-    if deferred.blocker.is_none()
-        || worker.peers.report_time(
-            &worker.env,
-            &worker.queues.observer,
-            link_id,
-            id,
-            Cause::LOCK,
-            routes.since,
-        )
-    {
+    if deferred.blocker.is_none_or(|blocker| {
+        let Worker { env, queues, peers, .. } = worker;
+        peers.report_time(env, &queues.observer, link_id, id, blocker.cause(), routes.since)
+    }) {
         routes.since = worker.env.now;
     }
     // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.

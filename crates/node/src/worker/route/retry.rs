@@ -4,6 +4,7 @@ use super::order::writes;
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo, SlabId};
 use crate::execute::ReplyRoom;
 use crate::partition::locked_out;
+use crate::search::worker::WaitingSearches;
 use crate::shared::LARGE_BYTES;
 use crate::transaction::locks::Blocker;
 use crate::users::worker::{refresh_users, refusal_of_deferred};
@@ -43,13 +44,19 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
     // The clients of which a command has become a transaction: the timeouts of those behind it begin again.
     let mut advancing: HashSet<(Owner, u32)> = HashSet::new();
     let mut replied: HashMap<Owner, usize> = HashMap::new();
+    let mut waiting_searches = WaitingSearches::default();
     for _ in 0..worker.deferred.commands.len() {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
+        if deferred.blocker.is_some_and(Blocker::makes_progress) {
+            deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
+        }
+        if waiting_searches.holds_back(&worker.queues.searches, &deferred) {
+            worker.deferred.commands.push_back(deferred);
+            continue;
+        }
         let root = worker.fan_outs.root(deferred.reply_to);
         let client = (root.owner, worker.peers.client_on_link(root));
-        if matches!(deferred.blocker, Some(Blocker::Advancing | Blocker::MovingQueue))
-            || blocked.contains(&client)
-        {
+        if blocked.contains(&client) {
             deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
         }
         if let Owner::Link(link) = root.owner
@@ -88,6 +95,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         let room = std::mem::take(&mut worker.queues.reply_room);
         if let Some(deferred) = kept {
             blocked.extend(deferred.blocker.map(|_| client));
+            waiting_searches.note(&worker.queues.searches, &deferred);
             note_room(worker, root, room);
             worker.deferred.commands.push_back(deferred);
         }
@@ -126,7 +134,7 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
     let Deferred { mut message, reply_to, deadline, blocker } = deferred;
     let mut out = Vec::new();
     let for_node = || unreachable_primary(worker, &message).map_or(Cause::CLUSTER, Cause::node);
-    let cause = if blocker.is_some() { Cause::LOCK } else { for_node() };
+    let cause = blocker.map_or_else(for_node, Blocker::cause);
     charge_wait(worker, reply_to, cause);
     let outcome = if worker.env.now >= deadline || blocker == Some(Blocker::Busy) {
         worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
