@@ -366,7 +366,7 @@ impl Worker {
         self.enforcer.tick(&self.env, &mut self.queues);
         let (now, timeout) = (self.env.now, self.env.node.config.forward_timeout);
         let platform = &*self.env.node.platform;
-        self.queues.should_retry |= self.queues.searches.advance(now, timeout, platform);
+        self.queues.should_retry |= self.queues.searches.advance(&self.env);
         let merged = self.queues.searches.advance_merge(now, timeout, platform);
         self.queues.should_retry |= merged.is_some();
         self.queues.deliveries.extend(merged);

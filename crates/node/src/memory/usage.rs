@@ -36,6 +36,8 @@ const BUDGET_SHARE: u64 = 50;
 const BUDGET_BYTES_MIN: u64 = 2 * 1024 * 1024;
 /// Up to this share is added while data leaves it free; as much again for what cannot wait, like Pub/Sub.
 const BORROWED_SHARE: u64 = 8;
+/// This many requests may arrive at once without a reservation.
+pub(crate) const UNRESERVED_SHARE: u64 = 16;
 /// Requests that pass slow holders of reservations have this share of the ceiling.
 const PASSING_SHARE: u64 = 4;
 /// How long memory has to be in use to count as overhead.
@@ -258,8 +260,6 @@ impl Usage {
         bytes: u64,
         waker: impl FnOnce() -> Waker,
     ) -> Option<Reservation> {
-        // This many requests may arrive at once without a reservation.
-        const UNRESERVED_SHARE: u64 = 16;
         let budget = self.transit_budget();
         if budget == u64::MAX {
             return None;

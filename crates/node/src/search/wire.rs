@@ -22,6 +22,8 @@ pub(crate) struct SearchShare<'a> {
     pub(crate) phase: Phase,
     /// The id of the index.
     pub(crate) index: u64,
+    /// A larger result is not sent: the reply is [`too_large`]. From feature level 9.
+    pub(crate) result_bytes_max: Option<u64>,
     /// Those of all primaries, or nothing.
     pub(crate) statistics: &'a [u8],
     /// The user, if that is restricted.
@@ -31,9 +33,11 @@ pub(crate) struct SearchShare<'a> {
 impl<'a> SearchShare<'a> {
     pub(crate) fn encode(&self) -> Argv {
         let mut argv = Argv::copy_of(self.arguments);
-        argv.push(
-            &[&[self.phase as u8, self.caller.is_some().into()][..], &self.index.to_le_bytes()].concat(),
+        let mut head = vec![self.phase as u8, self.caller.is_some().into()];
+        head.extend(
+            [Some(self.index), self.result_bytes_max].into_iter().flatten().flat_map(u64::to_le_bytes),
         );
+        argv.push(&head);
         argv.push(self.statistics);
         match &self.caller {
             Some(caller) => users::wire::encode(caller, &mut argv),
@@ -43,20 +47,35 @@ impl<'a> SearchShare<'a> {
     }
 
     pub(crate) fn decode(argv: &'a [&'a [u8]]) -> Option<SearchShare<'a>> {
-        let ([arguments @ .., [phase, has_caller, index @ ..], statistics], caller) =
+        let ([arguments @ .., [phase, has_caller, numbers @ ..], statistics], caller) =
             users::wire::split_off(argv)?
         else {
             return None;
         };
         let phase = *[Phase::Statistics, Phase::Results, Phase::KeysToDelete].get(usize::from(*phase))?;
+        let ([index, limit @ ..], []) = numbers.as_chunks() else { return None };
         Some(SearchShare {
             arguments,
             phase,
-            index: u64::from_le_bytes(index.try_into().ok()?),
+            index: u64::from_le_bytes(*index),
+            result_bytes_max: limit.first().copied().map(u64::from_le_bytes),
             statistics,
             caller: (*has_caller != 0).then_some(caller),
         })
     }
+}
+
+const TOO_LARGE: &str = "TOOLARGE ";
+
+/// The error that takes the place of a result of this size.
+pub(crate) fn too_large(result_bytes: usize) -> String {
+    format!("{TOO_LARGE}{result_bytes}")
+}
+
+/// The size that a reply names, if it is that error.
+pub(crate) fn announced_bytes(reply: &[u8]) -> Option<u64> {
+    let size = reply.strip_prefix(b"-")?.strip_prefix(TOO_LARGE.as_bytes())?;
+    str::from_utf8(size).ok()?.trim_end().parse().ok()
 }
 
 #[cfg(test)]
@@ -65,15 +84,21 @@ mod tests {
 
     #[test]
     fn its_form_stays() {
-        let share = SearchShare {
-            arguments: &[b"FT.INFO", b"i"],
-            phase: Phase::Results,
-            index: 7,
-            statistics: b"s",
-            caller: None,
-        };
-        let argv: [&[u8]; 7] = [b"FT.INFO", b"i", b"\x01\0\x07\0\0\0\0\0\0\0", b"s", b"", b"", b""];
-        assert!(share.encode().iter().eq(argv));
-        assert_eq!((SearchShare::decode(&argv), SearchShare::decode(&argv[..6])), (Some(share), None));
+        let heads: [(_, &[u8]); 2] =
+            [(None, b"\x01\0\x07\0\0\0\0\0\0\0"), (Some(9), b"\x01\0\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0")];
+        for (result_bytes_max, head) in heads {
+            let share = SearchShare {
+                arguments: &[b"FT.INFO", b"i"],
+                phase: Phase::Results,
+                index: 7,
+                result_bytes_max,
+                statistics: b"s",
+                caller: None,
+            };
+            let argv: [&[u8]; 7] = [b"FT.INFO", b"i", head, b"s", b"", b"", b""];
+            assert!(share.encode().iter().eq(argv));
+            assert_eq!((SearchShare::decode(&argv), SearchShare::decode(&argv[..6])), (Some(share), None));
+        }
+        assert_eq!((too_large(12), announced_bytes(b"-TOOLARGE 12\r\n")), ("TOOLARGE 12".into(), Some(12)));
     }
 }

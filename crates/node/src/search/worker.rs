@@ -5,10 +5,14 @@ pub(crate) mod route;
 
 use crate::Platform;
 use crate::base::{Delivery, ReplyTo};
+use crate::memory::usage::UNRESERVED_SHARE;
 use crate::partition::Blocker;
 use crate::search::LiveIndex;
 use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
+use crate::shared::LARGE_BYTES;
 use crate::worker::deferred::Deferred;
+use crate::worker::env::Env;
+use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -60,9 +64,21 @@ pub(crate) struct Searches {
     shares: VecDeque<(ReplyTo, SearchJob)>,
     /// Each with the time at which it began.
     merges: VecDeque<(ReplyTo, MergeJob, Mono)>,
+    /// How many searches of this worker's clients wait for the primaries.
+    pub(crate) asking: u64,
 }
 
 impl Searches {
+    /// What the results of a further search may take without a reservation; `None` without a limit of memory.
+    ///
+    /// It falls with the number of searches, down to what any connection may hold, since their results may all come at once.
+    pub(crate) fn unreserved_bytes(&self, env: &Env) -> Option<u64> {
+        let usage = &env.memory.usage;
+        let budget = Some(usage.transit_budget()).filter(|budget| *budget < u64::MAX)?;
+        let sharers = UNRESERVED_SHARE + self.asking * env.node.config.workers as u64;
+        Some((budget.saturating_sub(usage.transit_bytes()) / sharers).max(OVER_BUDGET_BYTES as u64))
+    }
+
     /// Those that wait for another index do not count.
     pub(crate) fn is_full(&self, index: &LiveIndex) -> bool {
         let counts = |job: &SearchJob| {
@@ -120,16 +136,27 @@ impl Searches {
         Some(self.shares.remove(self.shares.iter().position(|(other, _)| *other == reply_to)?)?.1)
     }
 
-    /// Does a step of one job that has work; true if any has ended. Results that are `kept` so long have no taker.
-    pub(crate) fn advance(&mut self, now: Mono, kept: Duration, platform: &dyn Platform) -> bool {
-        self.shares.retain(|(_, job)| now.since(job.began) < kept);
+    /// Does a step of one job that has work; true if any has ended.
+    pub(crate) fn advance(&mut self, env: &Env) -> bool {
+        if self.shares.is_empty() {
+            return false;
+        }
+        // An older result has no taker.
+        self.shares.retain(|(_, job)| env.now.since(job.began) < env.node.config.forward_timeout);
         let is_void = |(_, job): &(_, SearchJob)| job.search.index.is_dropped.load(Relaxed);
         let mut has_ended = self.shares.iter().any(is_void);
         self.shares.retain(|it| !is_void(it));
+        // While the jobs hold more than the budget, only the largest of the large ones goes on.
+        let running = self.shares.iter().filter(|(_, job)| job.is_runnable());
+        let largest = running.map(|(_, job)| job.held_bytes).max().unwrap_or(0);
+        let is_short = self.buffered_bytes() as u64 > env.memory.usage.transit_budget();
         for _ in 0..self.shares.len() {
             self.shares.rotate_left(1);
             let Some((_, job)) = self.shares.back_mut() else { break };
-            has_ended |= job.advance(now, platform);
+            if is_short && (LARGE_BYTES as i64..largest).contains(&job.held_bytes) {
+                continue;
+            }
+            has_ended |= job.advance(env.now, &*env.node.platform);
             if job.is_runnable() {
                 break;
             }

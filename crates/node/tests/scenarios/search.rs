@@ -183,6 +183,44 @@ fn a_search_finds_an_index_that_is_altered_in_the_middle_of_a_turn() {
 }
 
 #[test]
+fn large_results_are_sent_only_as_the_node_of_their_clients_has_room() {
+    stdx::planted::guards_against(&["search-without-room"], || {
+        let mut cluster =
+            Cluster::settled(Setup { workers: 1, transit_bytes_max: 1 << 20, ..Setup::default() });
+        let clients = Vec::from_iter((0..20).map(|_| cluster.connect(0)));
+        cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+        write_long_documents(&mut cluster, clients[0], 60);
+        let (page, before) = ("FT.SEARCH i * LIMIT 0 100", cluster.net.bytes_sent);
+        let expected = cluster.call(clients[0], page);
+        let result_bytes = cluster.net.bytes_sent - before;
+
+        // Results of the other primary would pile up while one is silent.
+        let before = cluster.net.bytes_sent;
+        cluster.net.stall(2, 0, true);
+        for (nth, client) in clients.iter().enumerate() {
+            let multi = ["MULTI", page, "EXEC"];
+            let commands = if nth % 2 == 0 { &[page][..] } else { &multi };
+            commands.iter().chain(&["PING"]).for_each(|command| cluster.send(*client, command));
+        }
+        cluster.run(Duration::from_millis(100));
+        assert!(
+            cluster.net.bytes_sent - before < result_bytes,
+            "{} {result_bytes}",
+            cluster.net.bytes_sent - before
+        );
+        cluster.net.stall(2, 0, false);
+        cluster.close(clients[18]);
+        for (nth, client) in clients.into_iter().enumerate().filter(|(nth, _)| *nth != 18) {
+            let multi = ["OK".to_owned(), "QUEUED".to_owned(), format!("[{}]", text(&expected))];
+            for reply in if nth % 2 == 0 { &[text(&expected)][..] } else { &multi } {
+                assert!(text(&cluster.wait(client)) == *reply, "client {nth}");
+            }
+            assert_eq!(text(&cluster.wait(client)), "PONG");
+        }
+    });
+}
+
+#[test]
 fn a_drop_in_a_multi_is_refused_only_where_it_would_delete_a_later_write() {
     const DROP: &str = "FT.DROPINDEX j DD";
     let cases: [(&[&str], bool, &str); 10] = [

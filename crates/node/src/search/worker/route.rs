@@ -10,7 +10,7 @@ use crate::base::argv::Argv;
 use crate::base::{CLUSTER_DOWN, TransactionId};
 use crate::search::cursors::OpenCursor;
 use crate::search::execute::{BEING_BUILT, result_bytes_max};
-use crate::search::wire::{Phase, SearchShare};
+use crate::search::wire::{Phase, SearchShare, announced_bytes};
 use crate::wire::{Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
@@ -33,6 +33,8 @@ const DELETED_KEYS: &[u8] = b"4096";
 const BUILDING_WAIT_MAX: Duration = Duration::from_secs(60);
 /// JavaScript holds no larger integer exactly.
 const CURSOR_ID_MAX: u64 = (1 << 53) - 1;
+/// The results of the primaries are in memory three times: as they came, as rows, and as the reply.
+const RESULT_COPIES: u64 = 3;
 const MALFORMED: &str = "a node has answered a search with something else";
 
 /// How a command begins.
@@ -53,18 +55,29 @@ pub(crate) enum Next {
     Merge(MergeJob),
     Change(StoreRequest),
     Ask(Vec<Request>),
+    /// They are asked again once so many bytes are reserved for their results.
+    Reserve(u64),
+}
+
+/// What the client's worker knows of a command beside its arguments.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    /// That of its MULTI, which pauses for it.
+    pub(crate) transaction: Option<TransactionId>,
+    /// See [`Searching::unreserved_bytes`].
+    pub(crate) unreserved_bytes: Option<u64>,
 }
 
 /// `None` if it has to wait. The error is the whole text of the reply.
 type Beginning = Result<Option<Begun>, String>;
 
-/// Checks a command, which the `transaction` of its MULTI may pause for. `None` if it has to wait for a map or a lease.
+/// Checks a command. `None` if it has to wait for a map or a lease.
 pub(crate) fn begin(
     env: &mut Env,
     scripts: &mut ScriptRuns,
     call: &Invocation<'_>,
     op: SearchOp,
-    transaction: Option<TransactionId>,
+    origin: Origin,
     out: &mut Vec<u8>,
 ) -> Option<Begun> {
     let Invocation { command, args, meta, .. } = *call;
@@ -75,9 +88,9 @@ pub(crate) fn begin(
         // Without a lease this node may lack the newest definitions.
         _ if env.routing.partitions() == 0 || !env.node.may_serve(env.now) => Ok(None),
         _ if is_behind(env) => Ok(None),
-        SearchOp::CursorRead | SearchOp::CursorDelete => cursors::begin(env, call, op, reply),
+        SearchOp::CursorRead | SearchOp::CursorDelete => cursors::begin(env, call, op, origin, reply),
         _ => match definitions::begin(env, call, op, allowed.as_ref(), reply)? {
-            None => begin_search(env, call, op, transaction, reply),
+            None => begin_search(env, call, op, origin, reply),
             begun => Ok(begun),
         },
     });
@@ -107,7 +120,7 @@ fn begin_search(
     env: &mut Env,
     call: &Invocation<'_>,
     op: SearchOp,
-    transaction: Option<TransactionId>,
+    origin: Origin,
     reply: &mut Reply<'_>,
 ) -> Beginning {
     let Invocation { args, meta, .. } = *call;
@@ -125,7 +138,8 @@ fn begin_search(
         let (id, request) = (1 + env.random.below(CURSOR_ID_MAX), Arc::new(meta.request(args)));
         OpenCursor { id, cursor, request, index, last_read: 0 }
     });
-    let mut state = Searching { transaction, cursor, ..searching(env, call, index, schema, parsed) };
+    let searching = searching(env, call, origin, index, schema, parsed);
+    let mut state = Searching { transaction: origin.transaction, cursor, ..searching };
     if op == SearchOp::Drop {
         state.phase = Phase::KeysToDelete;
     }
@@ -136,6 +150,7 @@ fn begin_search(
 fn searching(
     env: &Env,
     call: &Invocation<'_>,
+    origin: Origin,
     index: u64,
     schema: Arc<Schema>,
     parsed: Option<search::Request>,
@@ -152,6 +167,7 @@ fn searching(
         parsed,
         cursor: None,
         transaction: None,
+        unreserved_bytes: origin.unreserved_bytes.filter(|_| definitions::is_upgraded(env)),
         statistics: Partial::default(),
         phase: if needs_statistics { Phase::Statistics } else { Phase::Results },
         has_more_keys: None,
@@ -159,7 +175,7 @@ fn searching(
 }
 
 /// The request for each primary in the present phase; `None` if a partition has none.
-fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
+pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let Searching { ref request, index, phase, .. } = *state;
     let asked = state.cursor.as_ref().map_or(request, |it| &it.request);
     let partitions = env.routing.layout().home(asked.db).map_or_else(|| env.routing.all(), |home| vec![home]);
@@ -173,9 +189,11 @@ fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
         state.transaction.filter(|_| definitions::is_upgraded(env)).map(|id| id.to_bytes().into());
     let told = Some(context.appended_to(state.statistics.clone())).filter(|it| *it != Partial::default());
     let statistics = &told.map_or_else(Vec::new, |it| search::finish(it.encode(&mut Pace::default())).0);
+    let (shares, caller) = (shares_of(env, &partitions)?, request.caller.clone());
+    let has_rows = phase == Phase::Results && state.parsed.is_some();
+    let result_bytes_max = state.unreserved_bytes.filter(|_| has_rows).map(|all| all / shares.len() as u64);
     let argv =
-        SearchShare { arguments: &arguments, phase, index, statistics, caller: request.caller.clone() }
-            .encode();
+        SearchShare { arguments: &arguments, phase, index, result_bytes_max, statistics, caller }.encode();
     let share = |partitions| Request {
         scope: Scope::Partitions,
         partitions,
@@ -184,7 +202,7 @@ fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
         scripts: Box::default(),
         ..*asked
     };
-    Some(shares_of(env, &partitions)?.into_iter().map(share).collect())
+    Some(shares.into_iter().map(share).collect())
 }
 
 /// Takes the answers of a phase, for a client with this library. `None` if the command has to begin again.
@@ -195,7 +213,7 @@ pub(crate) fn answered(
     library: &[u8],
 ) -> Option<Next> {
     let says = |error: &[u8], words: &str| String::from_utf8_lossy(error).contains(words);
-    match parts.iter().find(|part| part.starts_with(b"-")) {
+    match parts.iter().find(|part| part.starts_with(b"-") && announced_bytes(part).is_none()) {
         Some(error)
             if (says(error, BEING_BUILT) || is_due_to_moves(env, state, error)) && may_wait(env, state) =>
         {
@@ -210,6 +228,12 @@ pub(crate) fn answered(
             return (env.now >= state.deadline).then(|| Next::Reply(error.clone()));
         }
         Some(error) => return Some(Next::Reply(error.clone())),
+        None if parts.iter().any(|part| part.starts_with(b"-")) => {
+            let bytes: u64 =
+                parts.iter().map(|part| announced_bytes(part).unwrap_or(part.len() as u64)).sum();
+            (state.unreserved_bytes, state.deadline) = (None, env.deadline());
+            return Some(Next::Reserve(bytes * RESULT_COPIES));
+        }
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None if state.phase == Phase::Results && state.parsed.is_some() => {
             return merge(env, state, parts).map(Next::Merge);

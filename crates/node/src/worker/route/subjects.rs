@@ -1,21 +1,23 @@
 //! Routes what followers and searches ask for, so that they need not know the whole worker.
 
 use super::fan_out::{send_to_node, start_fan_out};
+use super::order::writes;
 use super::stores::change_stores;
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::followers::worker::{Feeder, FeederRequest};
 use crate::search::worker::MergeJob;
-use crate::search::worker::route::{self as search, Begun, Next};
+use crate::search::worker::route::{self as search, Begun, Next, Origin};
 use crate::transaction::worker::scheduling::Hints;
 use crate::wire::Request;
 use crate::worker::Worker;
 use crate::worker::fan_out::then::{Searching, Then};
 use crate::worker::fan_out::{FanOut, Parts};
-use crate::worker::request::{Invocation, Outcome, new_meta};
+use crate::worker::request::{Invocation, Outcome, new_meta, refuse};
 use commands::Args;
 use commands::table::SearchOp;
 use protocol::Version;
 use std::borrow::Cow;
+use stdx::planted;
 
 /// Runs a step of backups or feeds, and sends its requests.
 #[cold]
@@ -54,7 +56,21 @@ pub(super) fn attempt_search(
         if let Owner::FanOut(key) = call.reply_to.owner { worker.fan_outs.get_mut(key) } else { None };
     let paused = operation.and_then(|it| if let Then::Exec(plan) = &it.then { plan.paused } else { None });
     let transaction = paused.and_then(|key| worker.transactions.id_of_paused(key));
-    match search::begin(&mut worker.env, &mut worker.scripts, call, op, transaction, out)? {
+    let client = worker.fan_outs.root(call.reply_to);
+    let is_unreserved = match client.owner {
+        // Its reservation has gone with it, and many that have waited for one may have been closed together.
+        Owner::Connection(key) if !worker.clients.is_open(key) && !writes(call.command) => {
+            return Some(refuse("ERR the client has disconnected", call.meta, out));
+        }
+        // It is being processed, so this is the first attempt.
+        Owner::Connection(key) if worker.clients.get(key).is_none() => true,
+        _ => worker.clients.is_unreserved(client),
+    };
+    // A transaction must not wait for memory while it holds locks.
+    let is_limited = is_unreserved && transaction.is_none() && !planted("search-without-room");
+    let unreserved_bytes = is_limited.then(|| worker.queues.searches.unreserved_bytes(&worker.env)).flatten();
+    let origin = Origin { transaction, unreserved_bytes };
+    match search::begin(&mut worker.env, &mut worker.scripts, call, op, origin, out)? {
         Begun::Merge(job) => {
             merge(worker, job, call.reply_to);
             Some(Outcome::Deferred)
@@ -80,6 +96,7 @@ pub(crate) fn search_answered(
     reply_to: ReplyTo,
     parts: Vec<Vec<u8>>,
 ) {
+    worker.queues.searches.asking -= 1;
     let client = if let Owner::Connection(id) = reply_to.owner { worker.clients.get(id) } else { None };
     let is_routed = match search::answered(
         &mut worker.env,
@@ -92,6 +109,17 @@ pub(crate) fn search_answered(
         }
         Some(Next::Merge(job)) => return merge(worker, job, reply_to),
         Some(Next::Ask(requests)) => return ask(worker, state, requests, reply_to),
+        Some(Next::Reserve(bytes)) => {
+            let client = worker.fan_outs.root(reply_to);
+            worker.clients.note_throttled(&worker.env, &mut worker.queues, client, Some(bytes));
+            // It gets no reservation if there is plenty of memory.
+            if worker.clients.is_unreserved(client)
+                && let Some(requests) = search::shares(&worker.env, &state)
+            {
+                return ask(worker, state, requests, reply_to);
+            }
+            false
+        }
         Some(Next::Change(request)) => change_stores(worker, reply_to, request).is_some(),
         None => false,
     };
@@ -108,5 +136,6 @@ fn merge(worker: &mut Worker, job: MergeJob, reply_to: ReplyTo) {
 fn ask(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply_to: ReplyTo) {
     let parts = Parts::Routed { command: requests[0].command().expect("it is in the table"), requests };
     let (deadline, version) = (state.deadline, state.request.version);
+    worker.queues.searches.asking += 1;
     start_fan_out(worker, FanOut { parts, deadline, then: Then::Search(state), reply_to, version });
 }

@@ -1,6 +1,6 @@
 //! `FT.CURSOR`. The node that has opened a cursor runs its reads, and any other asks all nodes for it.
 
-use super::{Beginning, Begun, definitions, merge, searching, shares, with_code};
+use super::{Beginning, Begun, Origin, definitions, merge, searching, shares, with_code};
 use crate::base::ReplyTo;
 use crate::wire::Request;
 use crate::wire::query::Query;
@@ -21,7 +21,13 @@ fn number(text: &[u8]) -> Option<u64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-pub(super) fn begin(env: &mut Env, call: &Invocation<'_>, op: SearchOp, reply: &mut Reply<'_>) -> Beginning {
+pub(super) fn begin(
+    env: &mut Env,
+    call: &Invocation<'_>,
+    op: SearchOp,
+    origin: Origin,
+    reply: &mut Reply<'_>,
+) -> Beginning {
     let Invocation { args, meta, reply_to, .. } = *call;
     let id = number(args.at(3)).ok_or("ERR Bad cursor ID")?;
     let count = match args.tail(4) {
@@ -47,7 +53,7 @@ pub(super) fn begin(env: &mut Env, call: &Invocation<'_>, op: SearchOp, reply: &
     let schema = Arc::clone(&indexes.get(open.index).ok_or(NOT_FOUND)?.schema);
     let parsed = request_of(SearchOp::Aggregate, &open.request.argv.slices(), &schema).map_err(with_code)?;
     let (index, has_rows) = (open.index, open.cursor.context().is_none());
-    let mut state = Searching { cursor: Some(open), ..searching(env, call, index, schema, parsed) };
+    let mut state = Searching { cursor: Some(open), ..searching(env, call, origin, index, schema, parsed) };
     if has_rows {
         return Ok(merge(env, &mut state, Vec::new()).map(Begun::Merge));
     }
