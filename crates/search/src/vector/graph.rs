@@ -8,7 +8,7 @@
 mod tests;
 
 use super::field::VectorField;
-use super::point::Point;
+use super::point::{PREFETCHED_AHEAD, Point};
 use roaring::RoaringBitmap;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -205,8 +205,8 @@ impl Graph {
             std::mem::replace(word, *word | bit) & bit == 0
         };
         is_new(from.id());
-        let (mut fresh, mut measured) = (Vec::with_capacity(self.links_max(level)), 0);
-        let room = ef.min(MEASURED_MAX) + fresh.capacity();
+        let (mut fresh, mut measured) = (vec![0; self.links_max(level)], 0);
+        let room = ef.min(MEASURED_MAX) + fresh.len();
         let (mut open, mut found) = (BinaryHeap::with_capacity(2 * room), BinaryHeap::with_capacity(room));
         open.push(Reverse(from));
         found.extend(accepts(from.id()).then_some(from));
@@ -216,16 +216,18 @@ impl Graph {
         while let Some(Reverse(next)) =
             open.pop().filter(|it| is_near(&found, &it.0) && measured < MEASURED_MAX)
         {
-            let links = self.node(next.id()).links[level].iter().filter(|id| is_new(**id));
-            fresh.extend(links.filter_map(|id| Some((*id, self.at(*id, level)?))));
-            fresh.iter().for_each(|(_, node)| node.point.prefetch());
-            measured += fresh.len();
-            for (id, node) in fresh.drain(..) {
-                let near = Near::new(distance(&node.point), id);
+            // Without a branch, which no processor could predict.
+            let mut len = 0;
+            for &id in &self.node(next.id()).links[level] {
+                fresh[len] = id;
+                len += usize::from(is_new(id));
+            }
+            measured += len;
+            for (near, node) in self.measured(distance, &fresh[..len], level) {
                 if is_near(&found, &near) {
                     prefetch_address(node.links.as_ptr().cast::<u8>());
                     open.push(Reverse(near));
-                    if accepts(id) {
+                    if accepts(near.id()) {
                         found.push(near);
                     }
                     if found.len() > ef && found.peek().is_some_and(|last| *last > edge) {
@@ -279,8 +281,25 @@ impl Graph {
         of: u32,
         level: usize,
     ) -> impl Iterator<Item = Near> {
-        let links = self.node(of).links[level].iter();
-        links.filter_map(move |id| Some(Near::new(distance(&self.at(*id, level)?.point), *id)))
+        self.measured(distance, &self.node(of).links[level], level).map(|(near, _)| near)
+    }
+
+    /// The nodes that these links lead to. Each look-up is a pass of its own, so that its cache misses overlap.
+    #[inline]
+    fn measured<'a>(
+        &'a self,
+        distance: &impl Fn(&Point) -> f32,
+        ids: &[u32],
+        level: usize,
+    ) -> impl Iterator<Item = (Near, &'a Node)> {
+        ids.iter().for_each(|id| self.prefetch_node(*id));
+        let nodes = ids.iter().filter_map(move |id| Some((*id, self.at(*id, level)?)));
+        let mut ahead = nodes.clone();
+        ahead.by_ref().take(PREFETCHED_AHEAD).for_each(|(_, node)| node.point.prefetch());
+        nodes.map(move |(id, node)| {
+            ahead.next().into_iter().for_each(|(_, node)| node.point.prefetch());
+            (Near::new(distance(&node.point), id), node)
+        })
     }
 
     fn links_max(&self, level: usize) -> usize {

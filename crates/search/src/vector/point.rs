@@ -13,6 +13,8 @@ const ROUNDING_MAX: f32 = 1e-4;
 const ROUNDER: f32 = (3 << 22) as f32;
 const LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES_MAX: usize = 512;
+/// A scan or a walk prefetches so many vectors ahead.
+pub(super) const PREFETCHED_AHEAD: usize = 5;
 
 #[derive(Clone, PartialEq, Debug)]
 enum Components {

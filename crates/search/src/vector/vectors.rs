@@ -2,15 +2,13 @@
 
 use super::field::{Vector, VectorField};
 use super::graph::Graph;
-use super::point::{Estimate, Point};
+use super::point::{Estimate, PREFETCHED_AHEAD, Point};
 use roaring::RoaringBitmap;
 use stdx::prefetch::prefetch;
 
 const NONE: u32 = u32::MAX;
 /// The least width of a search unless its query names one. Redis's default of 10 misses every tenth neighbour.
 const EF_MIN: usize = 64;
-/// A scan prefetches the vector so many documents ahead.
-const PREFETCHED_AHEAD: usize = 6;
 
 /// The key that a vector belongs to.
 #[derive(Clone, Copy)]
@@ -128,8 +126,8 @@ impl Vectors {
 
     /// Likewise all within a distance.
     pub(crate) fn within(&self, point: &Point, radius: f64, epsilon: Option<f64>) -> Option<Vec<u32>> {
-        let reach =
-            radius * (1.0 + epsilon.unwrap_or(self.field.epsilon)) + f64::from(point.estimate(point).error);
+        let error = point.estimate(point).error * point.likely_error_share();
+        let reach = radius * (1.0 + epsilon.unwrap_or(self.field.epsilon)) + f64::from(error);
         Some(self.slots_of(&self.graph.search(point, self.field.range_ef(), Some(reach as f32), &|_| true)?))
     }
 
