@@ -16,7 +16,7 @@ pub(crate) struct Arguments<'a>(pub(crate) &'a [&'a [u8]]);
 impl<'a> Arguments<'a> {
     /// The next one in upper case, fit for an error.
     pub(crate) fn option(&mut self) -> Option<String> {
-        Some(shown(self.0.split_off_first()?).to_ascii_uppercase())
+        self.0.split_off_first().map(|it| in_upper_case(it))
     }
 
     /// Takes the next one if it is this word.
@@ -36,7 +36,7 @@ impl<'a> Arguments<'a> {
 
     /// Like [`Arguments::option`], for the value of one.
     pub(crate) fn word(&mut self, of: &str) -> Result<String> {
-        Ok(shown(self.bytes(of)?).to_ascii_uppercase())
+        self.bytes(of).map(in_upper_case)
     }
 
     pub(crate) fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
@@ -127,6 +127,15 @@ impl<'a> Arguments<'a> {
 pub(crate) fn shown(text: impl AsRef<[u8]>) -> String {
     let text = text.as_ref();
     String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES_MAX)]).replace(char::is_control, " ")
+}
+
+fn in_upper_case(text: &[u8]) -> String {
+    match str::from_utf8(text) {
+        Ok(word) if word.len() <= SHOWN_BYTES_MAX && text.iter().all(u8::is_ascii_graphic) => {
+            word.to_ascii_uppercase()
+        }
+        _ => shown(text).to_ascii_uppercase(),
+    }
 }
 
 pub(crate) fn unsupported<T>(kind: &str, name: &str) -> Result<T> {

@@ -50,7 +50,7 @@ pub(crate) struct Search {
     pub(crate) seed: u64,
     pub(crate) phase: Phase,
     /// `None` for `FT.INFO`.
-    pub(crate) request: Option<Request>,
+    pub(crate) request: Option<Arc<Request>>,
     pub(crate) context: Context,
     pub(crate) transaction: Option<TransactionId>,
     pub(crate) allowed: Option<FoundKeys>,

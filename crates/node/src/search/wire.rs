@@ -3,6 +3,7 @@
 use crate::base::argv::Argv;
 use crate::users;
 use crate::users::script_caller::CallerDescription;
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// What a primary is asked for.
@@ -32,17 +33,14 @@ pub(crate) struct SearchShare<'a> {
 
 impl<'a> SearchShare<'a> {
     pub(crate) fn encode(&self) -> Argv {
-        let mut argv = Argv::copy_of(self.arguments);
-        let mut head = vec![self.phase as u8, self.caller.is_some().into()];
+        let mut head = SmallVec::<u8, 18>::from(&[self.phase as u8, self.caller.is_some().into()]);
         head.extend(
             [Some(self.index), self.result_bytes_max].into_iter().flatten().flat_map(u64::to_le_bytes),
         );
-        argv.push(&head);
-        argv.push(self.statistics);
-        match &self.caller {
-            Some(caller) => users::wire::encode(caller, &mut argv),
-            None => (0..users::wire::ARGUMENTS).for_each(|_| argv.push(b"")),
-        }
+        let no_user = [&b""[..]; users::wire::ARGUMENTS];
+        let no_user = if self.caller.is_none() { &no_user[..] } else { &[] };
+        let mut argv = Argv::copy_of(&[self.arguments, &[&head, self.statistics], no_user].concat());
+        self.caller.iter().for_each(|caller| users::wire::encode(caller, &mut argv));
         argv
     }
 

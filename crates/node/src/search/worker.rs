@@ -14,6 +14,7 @@ use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
 use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::Mono;
@@ -66,6 +67,8 @@ pub(crate) struct Searches {
     merges: VecDeque<(ReplyTo, MergeJob, Mono)>,
     /// How many searches of this worker's clients wait for the primaries.
     pub(crate) asking: u64,
+    /// Set while one of them is sent, so that this node's own share need not parse it again.
+    pub(crate) parsed: Option<Arc<search::Request>>,
 }
 
 impl Searches {

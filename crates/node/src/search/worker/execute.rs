@@ -109,7 +109,10 @@ impl LocalRunner<'_> {
             locks: Arc::clone(&self.env.partition_locks),
             routes: routes.to_vec(),
             phase,
-            request: request_of(op, arguments, &index.schema)?,
+            request: match self.queues.searches.parsed.take() {
+                None => request_of(op, arguments, &index.schema)?.map(Arc::new),
+                parsed => parsed,
+            },
             index,
             transaction: transaction.transpose()?.map(crate::base::TransactionId::from_bytes),
             context,

@@ -164,7 +164,7 @@ fn searching(
         map_version: env.routing.map.version,
         index,
         schema,
-        parsed,
+        parsed: parsed.map(Arc::new),
         cursor: None,
         transaction: None,
         unreserved_bytes: origin.unreserved_bytes.filter(|_| definitions::is_upgraded(env)),
@@ -179,7 +179,7 @@ pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let Searching { ref request, index, phase, .. } = *state;
     let asked = state.cursor.as_ref().map_or(request, |it| &it.request);
     let partitions = env.routing.layout().home(asked.db).map_or_else(|| env.routing.all(), |home| vec![home]);
-    let mut arguments: Vec<&[u8]> = asked.argv.iter().collect();
+    let mut arguments: Vec<&[u8]> = asked.argv.slices().into_vec();
     if phase == Phase::KeysToDelete {
         arguments = vec![b"FT.SEARCH", arguments[1], b"*", b"NOCONTENT", b"LIMIT", b"0", DELETED_KEYS];
     }
@@ -194,15 +194,16 @@ pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let result_bytes_max = state.unreserved_bytes.filter(|_| has_rows).map(|all| all / shares.len() as u64);
     let argv =
         SearchShare { arguments: &arguments, phase, index, result_bytes_max, statistics, caller }.encode();
-    let share = |partitions| Request {
+    let copies = std::iter::repeat_n(argv, shares.len());
+    let share = |(partitions, argv)| Request {
         scope: Scope::Partitions,
         partitions,
-        argv: argv.clone(),
+        argv,
         caller: None,
         scripts: Box::default(),
         ..*asked
     };
-    Some(shares.into_iter().map(share).collect())
+    Some(shares.into_iter().zip(copies).map(share).collect())
 }
 
 /// Takes the answers of a phase, for a client with this library. `None` if the command has to begin again.

@@ -102,7 +102,7 @@ pub(crate) struct Searching {
     pub(crate) map_version: stdx::MapVersion,
     pub(crate) index: u64,
     pub(crate) schema: std::sync::Arc<search::Schema>,
-    pub(crate) parsed: Option<search::Request>,
+    pub(crate) parsed: Option<std::sync::Arc<search::Request>>,
     /// The cursor that it reads, whose request the primaries get.
     pub(crate) cursor: Option<crate::search::cursors::OpenCursor>,
     /// That of its MULTI, which pauses for it.

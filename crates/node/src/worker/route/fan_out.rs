@@ -47,7 +47,7 @@ pub(crate) fn route_part(
 ) -> bool {
     let reply_to = reply_to_part(worker, key, part);
     worker.notify.note_part(&worker.fan_outs, Part::FanOut(key), reply_to);
-    let argv: Vec<&[u8]> = request.argv.iter().collect();
+    let argv = request.argv.slices();
     let meta = meta_of(request, deadline);
     let mut out = Vec::new();
     let outcome =

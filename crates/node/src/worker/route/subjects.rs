@@ -137,5 +137,7 @@ fn ask(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply
     let parts = Parts::Routed { command: requests[0].command().expect("it is in the table"), requests };
     let (deadline, version) = (state.deadline, state.request.version);
     worker.queues.searches.asking += 1;
+    worker.queues.searches.parsed.clone_from(&state.parsed);
     start_fan_out(worker, FanOut { parts, deadline, then: Then::Search(state), reply_to, version });
+    worker.queues.searches.parsed = None;
 }
