@@ -9,7 +9,7 @@ use crate::arguments::{Arguments, shown, unsupported};
 use crate::column::{Column, DISTANCE, RANK, Source, unknown_property};
 use crate::cursor::Cursor;
 use crate::highlight::Highlighting;
-use crate::query::{self, Condition, Options, Query};
+use crate::query::{self, Condition, Nearest, Options, Query};
 use crate::schema::{FieldKind, Schema};
 use crate::score::Scorer;
 use crate::text::Language;
@@ -48,6 +48,16 @@ pub(crate) struct Selection {
     pub(crate) wanted: Wanted,
 }
 
+impl Selection {
+    /// Its `KNN`, or the like of that for a range that is sorted by distance.
+    pub(crate) fn nearest(&self) -> Option<Nearest> {
+        match self.wanted {
+            Wanted::Nearest(count) => Some(Nearest { count, ef: None, is_exact: true }),
+            _ => self.query.nearest,
+        }
+    }
+}
+
 /// Which matches become rows.
 #[derive(PartialEq, Debug)]
 pub(crate) enum Wanted {
@@ -55,6 +65,8 @@ pub(crate) enum Wanted {
         count: usize,
         order: Order,
     },
+    /// So many with the least distance, which every match has, from the only vector of the query.
+    Nearest(usize),
     /// In the order of their keys, until enough have passed the filters.
     UntilLimit,
     All,
@@ -69,6 +81,7 @@ pub(crate) struct Order {
 
 impl Order {
     pub(crate) const BY_KEY: Order = Order { source: Source::Nothing, is_descending: false };
+    const BY_DISTANCE: Order = Order { source: Source::Distance(0), is_descending: false };
 }
 
 #[derive(Debug)]
@@ -213,7 +226,13 @@ impl Request {
         content.into_iter().try_for_each(|column| column.add_to(&mut columns).map(drop))?;
         columns.extend(page.has_scores.then(|| Column::hidden(Source::Score)));
         let order = Order { source: columns[RANK].source.clone(), is_descending: page.is_descending };
-        let wanted = Wanted::First { count: if page.ranks.is_empty() { 0 } else { page.ranks.end }, order };
+        let count = if page.ranks.is_empty() { 0 } else { page.ranks.end };
+        let wanted = if query.is_one_range() && order == Order::BY_DISTANCE {
+            columns[DISTANCE].source = order.source;
+            Wanted::Nearest(count)
+        } else {
+            Wanted::First { count, order }
+        };
         Ok(common.request(vec![Selection { query, wanted }], columns, Output::Page(page)))
     }
 

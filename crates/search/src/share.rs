@@ -107,10 +107,11 @@ impl Share<'_> {
         pace: &mut Pace,
     ) -> Result<usize> {
         let mut row = Row::new();
-        if let Some(nearest) = selection.query.nearest {
+        if let Some(nearest) = selection.nearest() {
             // The distances so far, the greatest first.
             let mut distances = BinaryHeap::new();
-            for (least, hit) in self.nearest(rows, nearest, pace).await? {
+            let (mut total, hits) = self.nearest(rows, nearest, pace).await?;
+            for (least, hit) in hits {
                 if distances.len() == nearest.count
                     && distances.peek().is_none_or(|it| *it < Cell::Number(least))
                 {
@@ -119,9 +120,11 @@ impl Share<'_> {
                     distances.push(row[DISTANCE].clone());
                     (distances.len() > nearest.count).then(|| distances.pop());
                     collector.add(&mut row, pace).await?;
+                } else {
+                    total -= 1;
                 }
             }
-            return Ok(0);
+            return Ok(if selection.query.nearest.is_some() { 0 } else { total });
         }
         let Wanted::First { count, order } = &selection.wanted else {
             let stops = selection.wanted == Wanted::UntilLimit;

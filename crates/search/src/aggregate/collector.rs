@@ -63,7 +63,7 @@ impl<'a> Collector<'a> {
         } else {
             (&[][..], &[][..])
         };
-        let (kept, order) = match (selection.query.nearest, begun) {
+        let (kept, order) = match (selection.nearest(), begun) {
             (Some(nearest), _) => (nearest.count, &[(DISTANCE, false)][..]),
             (_, [Step::Sort(order), Step::Limit(ranks), ..]) => (ranks.end, &order[..]),
             (_, [Step::Limit(ranks), ..]) => (ranks.end, &[][..]),

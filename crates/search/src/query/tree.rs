@@ -19,6 +19,17 @@ pub(crate) struct Query {
     pub(crate) nearest: Option<Nearest>,
 }
 
+impl Query {
+    /// Whether it has one vector, and all its matches are within a radius of that.
+    pub(crate) fn is_one_range(&self) -> bool {
+        fn needs_range(condition: &Condition) -> bool {
+            matches!(condition, Condition::Within(..))
+                || matches!(condition, Condition::And(parts, _) if parts.iter().any(needs_range))
+        }
+        self.targets.len() == 1 && needs_range(&self.condition)
+    }
+}
+
 #[derive(PartialEq, Debug, Default)]
 pub(crate) enum Condition {
     #[default]

@@ -62,13 +62,14 @@ impl Share<'_> {
         if candidates > SCANNED_MAX { self.proposed(target, walk, pace).await } else { None }
     }
 
-    /// The matches that may be among the nearest, each behind the least distance that it may have, in that order.
+    /// The number of matches, and those that may be among the nearest, each behind the least distance that it may have,
+    /// in that order.
     pub(super) async fn nearest(
         &self,
         rows: &Rows<'_>,
         nearest: Nearest,
         pace: &mut Pace,
-    ) -> Result<Vec<(f64, Hit)>> {
+    ) -> Result<(usize, Vec<(f64, Hit)>)> {
         let target = rows.query.targets.last().expect("KNN has one");
         let (mut matches, len) = self.matches(rows, pace).await?;
         let mut error_share = 1.0;
@@ -107,7 +108,7 @@ impl Share<'_> {
         all.retain(|(least, _)| *least <= bar);
         pace.sort(&mut all, |a, b| a.0.total_cmp(&b.0)).await;
         rows.add_scores(all.iter_mut().map(|(_, hit)| hit).collect(), pace).await?;
-        Ok(all)
+        Ok((len, all))
     }
 
     pub(super) fn estimate(&self, target: &Target, Place { segment, document }: Place) -> Estimate {
