@@ -78,3 +78,35 @@ fn a_flat_index_is_exact_and_reads_few_keys() {
     }
     assert!(primaries.keys.reads.load(Relaxed) < 20 * 60, "{:?}", primaries.keys.reads);
 }
+
+#[test]
+fn a_range_that_is_sorted_by_distance_reads_only_its_nearest_keys() {
+    let mut primaries = Primaries::new("SCHEMA g TAG v VECTOR FLAT 6 TYPE INT8 DIM 128 DISTANCE_METRIC IP");
+    let mut random = Random::seeded(1);
+    let mut draw = || Vec::from_iter((0..128).map(|_| random.below(256) as u8));
+    let copied = draw();
+    for key in 0..1_000 {
+        let mut document = hash(&format!("g g{}", key % 2));
+        document.0.extend(
+            (key % 50 > 0).then(|| ("v".to_owned(), if key % 99 == 0 { copied.clone() } else { draw() })),
+        );
+        primaries.set(&format!("{key:03}"), Some(document));
+    }
+    let range = "@v:[VECTOR_RANGE 1e9 $v]=>{$YIELD_DISTANCE_AS: d}";
+    for (vector, filter) in [(draw(), ""), (draw(), "@g:{g1}"), (copied, "")] {
+        for page in ["0 0", "0 1", "3 4", "975 10"] {
+            let mut ask = |query: &str| {
+                primaries.keys.reads.store(0, Relaxed);
+                let found = primaries
+                    .ask_with(&format!("SEARCH `{query}` SORTBY d RETURN 1 d LIMIT {page}"), &vector);
+                (found, primaries.keys.reads.load(Relaxed))
+            };
+            // In a union, a match might lack a distance, so each is asked for it.
+            let ((found, reads), (expected, _)) =
+                (ask(&format!("{filter} {range}")), ask(&format!("({filter} {range}) | @g:{{none}}")));
+            assert_eq!(found, expected, "{filter} {page}");
+            assert!(found.starts_with(if filter.is_empty() { "980" } else { "500" }), "{found}");
+            assert!(reads < 60 || page == "975 10", "{filter} {page}: {reads}");
+        }
+    }
+}
