@@ -5,7 +5,7 @@ use super::terms::{ENTRY_COST, Expansion, Ranges, Sought, TermReader};
 use super::{Kind, Matcher, Scan};
 use crate::Result;
 use crate::cell::check_size;
-use crate::index::{LiveSegment, Place};
+use crate::index::LiveSegment;
 use crate::pace::{Job, Pace};
 use crate::query::{Condition, Matching, Proximity, Query};
 use crate::schema::NO_INDEX;
@@ -31,8 +31,8 @@ pub(crate) struct Compiler<'a> {
     query: &'a Query,
     /// `None` if no scores are needed.
     scorer: Option<Scorer>,
-    /// By target: the documents that its graph proposes for a range, in order; `None` if all are to be measured.
-    proposed: BTreeMap<usize, Option<Vec<Place>>>,
+    /// By target: the documents that its graph proposes for a range, by segment; `None` if all are to be measured.
+    proposed: BTreeMap<usize, Option<Vec<Bits>>>,
     /// The index of the present segment.
     at: u32,
     needs_positions: bool,
@@ -318,8 +318,7 @@ impl<'a> Compiler<'a> {
             self.cost += candidates as usize * Share::measuring_cost(target);
             return Some(measured);
         };
-        let own = all[all.partition_point(|it| it.segment < at)..].iter().take_while(|it| it.segment == at);
-        let proposed = listed(own.map(|it| it.document))?;
+        let proposed = listed(all[at as usize].documents())?;
         let estimate = proposed.estimate;
         self.cost += estimate as usize * Share::measuring_cost(target);
         matcher(Kind::And { parts: vec![proposed, measured], order: vec![0, 1], positions: None }, estimate)

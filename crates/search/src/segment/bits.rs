@@ -168,6 +168,12 @@ impl Bits {
         &mut self.0[number as usize]
     }
 
+    /// Keeps only the documents that the other has too.
+    pub(crate) fn intersect(&mut self, other: &Bits) {
+        self.0.truncate(other.0.len());
+        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own = *own & *other);
+    }
+
     /// How many documents it shares with two others, from a window on.
     pub(crate) fn count_common(&self, second: &Bits, third: &Bits, from: u32) -> usize {
         let all = self.0.iter().zip(&second.0).zip(&third.0).skip(from as usize);

@@ -49,14 +49,14 @@ impl Share<'_> {
         found | unsure.filter(number, is_within)
     }
 
-    /// What the graph proposes for a range, in order; `None` if it is better to measure this share of all documents.
+    /// What the graph proposes for a range, by segment; `None` if it is better to measure this share of all documents.
     pub(crate) async fn proposed_within(
         &self,
         target: &Target,
         radius: f64,
         share: f64,
         pace: &mut Pace,
-    ) -> Option<Vec<Place>> {
+    ) -> Option<Vec<Bits>> {
         let candidates = (self.snapshot.len() as f64 * share) as usize;
         let walk = |vectors: &Vectors| vectors.within(&target.point, radius, target.epsilon);
         if candidates > SCANNED_MAX { self.proposed(target, walk, pace).await } else { None }
@@ -78,9 +78,8 @@ impl Share<'_> {
             let accepts = |slot| self.snapshot.place(slot).as_ref().is_some_and(is_match);
             let walk = |vectors: &Vectors| vectors.near(&target.point, nearest.count, nearest.ef, &accepts);
             if let Some(mut proposed) = self.proposed(target, walk, pace).await {
-                proposed.retain(is_match);
-                matches.fill(Bits::default());
-                proposed.into_iter().for_each(|place| matches[place.segment as usize].insert(place.document));
+                proposed.iter_mut().zip(&matches).for_each(|(proposed, matches)| proposed.intersect(matches));
+                matches = proposed;
                 error_share = target.point.likely_error_share();
             }
         }
@@ -133,27 +132,26 @@ impl Share<'_> {
         Ok((all, len))
     }
 
-    /// What a walk finds, and all that no walk can find, in order.
+    /// What a walk finds, and all that no walk can find, by segment.
     async fn proposed(
         &self,
         target: &Target,
         walk: impl Fn(&Vectors) -> Option<Vec<u32>>,
         pace: &mut Pace,
-    ) -> Option<Vec<Place>> {
+    ) -> Option<Vec<Bits>> {
         let (walked, unlinked) = {
             let vectors = self.snapshot.vectors(target.field).read();
             (walk(&vectors)?, vectors.unlinked().collect::<Vec<u32>>())
         };
-        let mut places = Vec::new();
-        for slot in walked.into_iter().chain(unlinked) {
-            places.extend(self.snapshot.place(slot));
+        let mut all = vec![Bits::default(); self.snapshot.segments.len()];
+        for place in walked.into_iter().chain(unlinked).filter_map(|slot| self.snapshot.place(slot)) {
+            all[place.segment as usize].insert(place.document);
             pace.spend(PLACE_COST).await;
         }
         if let Some((segment, documents)) = &self.snapshot.overlay {
-            places.extend((0..documents.len() as u32).map(|document| Place { segment: *segment, document }));
+            all[*segment as usize] = Bits::full(documents.len() as u32);
         }
-        pace.sort(&mut places, Ord::cmp).await;
-        Some(places)
+        Some(all)
     }
 
     /// Visits the documents of a window that have a vector.
