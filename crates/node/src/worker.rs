@@ -523,7 +523,9 @@ impl Worker {
             .usage
             .of_worker(self.env.index)
             .note_interpreters(runners.map(crate::execute::Runner::engine));
-        bytes += self.queues.searches.buffered_bytes() + self.fan_outs.reply_bytes();
+        bytes += self.queues.searches.buffered_bytes();
+        bytes +=
+            if stdx::planted("take-waiting-replies-for-overhead") { 0 } else { self.fan_outs.reply_bytes() };
         let is_unknown =
             !self.backups.is_empty() || self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env.memory.usage.note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });

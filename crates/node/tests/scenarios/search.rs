@@ -191,7 +191,7 @@ fn large_results_are_sent_only_as_the_node_of_their_clients_has_room() {
         cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
         write_long_documents(&mut cluster, clients[0], 60);
         let (page, before) = ("FT.SEARCH i * LIMIT 0 100", cluster.net.bytes_sent);
-        let expected = cluster.call(clients[0], page);
+        let expected = text(&cluster.call(clients[0], page));
         let result_bytes = cluster.net.bytes_sent - before;
 
         // Results of the other primary would pile up while one is silent.
@@ -211,12 +211,33 @@ fn large_results_are_sent_only_as_the_node_of_their_clients_has_room() {
         cluster.net.stall(2, 0, false);
         cluster.close(clients[18]);
         for (nth, client) in clients.into_iter().enumerate().filter(|(nth, _)| *nth != 18) {
-            let multi = ["OK".to_owned(), "QUEUED".to_owned(), format!("[{}]", text(&expected))];
-            for reply in if nth % 2 == 0 { &[text(&expected)][..] } else { &multi } {
+            let multi = ["OK".to_owned(), "QUEUED".to_owned(), format!("[{expected}]")];
+            for reply in if nth % 2 == 0 { std::slice::from_ref(&expected) } else { &multi } {
                 assert!(text(&cluster.wait(client)) == *reply, "client {nth}");
             }
             assert_eq!(text(&cluster.wait(client)), "PONG");
         }
+    });
+}
+
+#[test]
+fn results_that_wait_for_a_slow_primary_evict_no_keys() {
+    stdx::planted::guards_against(&["take-waiting-replies-for-overhead"], || {
+        const LIMIT: u64 = 16 << 20;
+        let limited = Some((0, LIMIT, store::eviction::Policy::parse("allkeys-lru").unwrap()));
+        let forward_timeout = Duration::from_secs(5);
+        let setup = Setup { limited, forward_timeout, transit_bytes_max: 1 << 30, ..Setup::default() };
+        let mut cluster = Cluster::settled(setup);
+        let clients = Vec::from_iter((0..50).map(|_| cluster.connect(0)));
+        cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+        write_long_documents(&mut cluster, clients[0], 60);
+        cluster.net.stall(2, 0, true);
+        clients.iter().for_each(|client| cluster.send(*client, "FT.SEARCH i * LIMIT 0 100"));
+        cluster.run(Duration::from_millis(200));
+        let keys = cluster.nodes[0].shared.keys_held();
+        cluster.nodes[0].allocated.store(LIMIT * 5 / 4, std::sync::atomic::Ordering::Relaxed);
+        cluster.run(Duration::from_millis(1_500));
+        assert_eq!(cluster.nodes[0].shared.keys_held(), keys);
     });
 }
 

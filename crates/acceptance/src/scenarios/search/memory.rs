@@ -6,6 +6,8 @@ use harness::cluster::{Cluster, Options, peak_resident_bytes};
 use harness::context::Context;
 use harness::report::Report;
 use harness::resp_client::RespClient;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use stdx::Random;
 
@@ -13,6 +15,8 @@ const LIMIT_BYTES: f64 = 24.0 * 1024.0 * 1024.0;
 /// Their index takes twice the limit, so a third of them fit.
 const KEYS: u64 = 15_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Long enough for memory to count as overhead, and for keys to be evicted for it.
+const HELD: Duration = Duration::from_secs(3);
 const CREATE: &str = "FT.CREATE i SCHEMA t TEXT";
 const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
 
@@ -49,23 +53,72 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     }
     large_rows(context, &mut report)?;
     full_cache(context, &mut report)?;
+    full_cluster(context, &mut report)?;
     Ok(report)
 }
 
 /// What searches hold takes nothing from the keys.
 fn full_cache(context: &Context, report: &mut Report) -> Result<()> {
-    // More than run at a time, so that there is no moment without one.
-    const READERS: usize = 12;
-    const HELD: Duration = Duration::from_secs(3);
     let cluster = Cluster::formed(&context.binary, &Options::nodes(1))?;
-    let connect = || RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT);
-    let (client, mut readers) =
-        (&mut connect()?, (0..READERS).map(|_| connect()).collect::<std::io::Result<Vec<_>>>()?);
-    for command in ["CONFIG SET maxmemory 32mb maxmemory-policy allkeys-lru", "FT.CREATE i SCHEMA n NUMERIC"]
-    {
-        call(client, command)?;
-    }
-    for batch in 0..100 {
+    let client = &mut RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT)?;
+    let full = fill(client, 32, 100, report)?;
+    call(client, "FT.AGGREGATE i * LOAD 1 @__key SORTBY 2 @n ASC MAX 100000 WITHCURSOR COUNT 10")?;
+    let left = keys_after_a_while(client)?;
+    report.at_most("keys evicted for a sorted cursor", 100.0 * (1.0 - left / full), 1.0, "%");
+    // More than run at a time, so that there is no moment without one.
+    beside_readers(&[cluster.nodes[0].address.resp; 12], 3_000, || {
+        std::thread::sleep(HELD);
+        Ok(())
+    })?;
+    report.at_most(
+        "keys evicted for large pages",
+        100.0 * (1.0 - keys_after_a_while(client)? / left),
+        1.0,
+        "%",
+    );
+    Ok(())
+}
+
+/// Nor do their results pile up while they wait for the slowest primary.
+fn full_cluster(context: &Context, report: &mut Report) -> Result<()> {
+    const NODE_BYTES: f64 = 64.0 * 1024.0 * 1024.0;
+    let mut cluster = Cluster::formed(&context.binary, &Options::nodes(3).flag("maxmemory", "64mb"))?;
+    let client = &mut RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT)?;
+    let (full, addresses) =
+        (fill(client, 64, 250, report)?, Vec::from_iter(cluster.nodes.iter().map(|it| it.address.resp)));
+    let peak = beside_readers(&addresses.repeat(20), 1_000, || {
+        let mut clients = Vec::new();
+        for address in &addresses {
+            clients.push(RespClient::connect(*address, TIMEOUT)?);
+        }
+        cluster.add_node()?;
+        let (began, mut peak) = (Instant::now(), 0);
+        while began.elapsed() < HELD || cluster.wait_settled(4, Duration::ZERO).is_err() {
+            for client in &mut clients {
+                peak = peak.max(client.figure("memory", "used_memory")?);
+            }
+            if began.elapsed() > 3 * TIMEOUT {
+                return Err("the join does not end".into());
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(peak as f64)
+    })?;
+    report.at_most(
+        "memory of a node while 60 clients read large pages and a node joins",
+        100.0 * peak / NODE_BYTES,
+        130.0,
+        "%",
+    );
+    report.at_most("keys evicted meanwhile", 100.0 * (1.0 - keys_after_a_while(client)? / full), 1.0, "%");
+    Ok(())
+}
+
+/// Writes batches of 1,000 indexed documents, more than fit in the `megabytes` of each node, and returns how many stay.
+fn fill(client: &mut RespClient, megabytes: u32, batches: u32, report: &mut Report) -> Result<f64> {
+    call(client, &format!("CONFIG SET maxmemory {megabytes}mb maxmemory-policy allkeys-lru"))?;
+    call(client, "FT.CREATE i SCHEMA n NUMERIC")?;
+    for batch in 0..batches {
         let write = |key: u32| {
             let mut random = Random::seeded(key.into());
             let value = String::from_iter((0..50).map(|_| format!("{:016x}", random.next_u64())));
@@ -73,30 +126,35 @@ fn full_cache(context: &Context, report: &mut Report) -> Result<()> {
         };
         exchange(client, &Vec::from_iter((batch * 1_000..(batch + 1) * 1_000).map(write)))?;
     }
-    let keys = |client: &mut RespClient| -> Result<f64> {
-        std::thread::sleep(HELD);
-        Ok(count_past(client, "Timeout")?.parse()?)
+    let keys = keys_after_a_while(client)?;
+    report.at_most("keys in the full cache, of those written", keys / f64::from(10 * batches), 90.0, "%");
+    Ok(keys)
+}
+
+fn keys_after_a_while(client: &mut RespClient) -> Result<f64> {
+    std::thread::sleep(HELD);
+    Ok(count_past(client, "Timeout")?.parse()?)
+}
+
+/// Does something while a client at each address reads pages of so many rows. None may get an error.
+fn beside_readers<T>(addresses: &[SocketAddr], rows: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let has_ended = AtomicBool::new(false);
+    let read = |address: &SocketAddr| -> Result<()> {
+        let reader = &mut RespClient::connect(*address, TIMEOUT)?;
+        while !has_ended.load(Relaxed) {
+            call(reader, &format!("FT.SEARCH i * LIMIT 0 {rows}"))?;
+        }
+        Ok(())
     };
-    let full = keys(client)?;
-    report.at_most("keys in the full cache, of 100,000", full, 90_000.0, "");
-    call(client, "FT.AGGREGATE i * LOAD 1 @__key SORTBY 2 @n ASC MAX 100000 WITHCURSOR COUNT 10")?;
-    let left = keys(client)?;
-    report.at_most("keys evicted for a sorted cursor", 100.0 * (1.0 - left / full), 1.0, "%");
-    let began = Instant::now();
     std::thread::scope(|scope| {
-        let read = |reader: &mut RespClient| {
-            while began.elapsed() < HELD {
-                call(reader, "FT.SEARCH i * LIMIT 0 3000").map_err(|error| error.to_string())?;
-            }
-            Ok::<(), String>(())
-        };
-        let threads = Vec::from_iter(readers.iter_mut().map(|reader| scope.spawn(move || read(reader))));
-        threads
-            .into_iter()
-            .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-    })?;
-    report.at_most("keys evicted for large pages", 100.0 * (1.0 - keys(client)? / left), 1.0, "%");
-    Ok(())
+        let spawn = |address| scope.spawn(move || read(address).map_err(|error| error.to_string()));
+        let (readers, outcome) = (Vec::from_iter(addresses.iter().map(spawn)), work());
+        has_ended.store(true, Relaxed);
+        for reader in readers {
+            reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        outcome
+    })
 }
 
 /// Each request names a field of 1 MB many times.
