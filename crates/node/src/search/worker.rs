@@ -6,11 +6,9 @@ pub(crate) mod route;
 use crate::Platform;
 use crate::base::{Delivery, ReplyTo};
 use crate::memory::usage::UNRESERVED_SHARE;
-use crate::partition::Blocker;
 use crate::search::LiveIndex;
 use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
 use crate::shared::LARGE_BYTES;
-use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
 use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use std::collections::VecDeque;
@@ -36,26 +34,6 @@ impl MergeJob {
         let reply = search::advance(&mut self.running);
         self.held_bytes += platform.thread_bytes() - before;
         reply
-    }
-}
-
-/// The indexes for which a share still waits for its turn, in one pass over the deferred requests. Later shares for
-/// them are not tried: with thousands of clients, that would take more time than the searches.
-#[derive(Default)]
-pub(crate) struct WaitingSearches(Vec<(u8, Box<[u8]>)>);
-
-impl WaitingSearches {
-    /// Takes a request that has been tried, and stays deferred.
-    pub(crate) fn note(&mut self, searches: &Searches, deferred: &Deferred) {
-        self.0.extend(searches.awaited_index(deferred).map(|(db, name)| (db, name.into())));
-    }
-
-    /// Whether a request is such a later share.
-    pub(crate) fn holds_back(&self, searches: &Searches, deferred: &Deferred) -> bool {
-        !self.0.is_empty()
-            && searches
-                .awaited_index(deferred)
-                .is_some_and(|awaited| self.0.iter().any(|(db, name)| (*db, &**name) == awaited))
     }
 }
 
@@ -88,13 +66,6 @@ impl Searches {
             job.result.is_none() && (job.has_begun() || std::ptr::eq(&*job.search.index, index))
         };
         self.shares.iter().filter(|(_, job)| counts(job)).count() + self.merges.len() >= JOBS_MAX
-    }
-
-    /// The database and the name of the index, if a request is a share that waits for its turn.
-    fn awaited_index<'a>(&self, deferred: &'a Deferred) -> Option<(u8, &'a [u8])> {
-        let waits = deferred.blocker == Some(Blocker::Searches) && self.get(deferred.reply_to).is_none();
-        let request = deferred.message.as_command().filter(|_| waits)?;
-        Some((request.db, request.argv.iter().nth(1)?))
     }
 
     /// Does its first step, and returns the reply if that was all.

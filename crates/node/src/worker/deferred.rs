@@ -56,7 +56,10 @@ impl DeferredCommands {
     }
 
     /// Restores each connection's order: a returned command may be older than those already deferred.
-    pub(crate) fn sort_deferred(&mut self, fan_outs: &FanOuts) {
+    pub(crate) fn restore_order(&mut self, fan_outs: &FanOuts) {
+        if !std::mem::take(&mut self.is_unsorted) {
+            return;
+        }
         let mut deferred = std::mem::take(&mut self.commands);
         deferred.make_contiguous().sort_by_key(|deferred| match fan_outs.root(deferred.reply_to) {
             ReplyTo { owner: Owner::Connection(_), slot, .. } => slot,

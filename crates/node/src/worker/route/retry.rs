@@ -1,10 +1,12 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
+mod searches;
+
+use self::searches::AwaitedIndexes;
 use super::order::writes;
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo, SlabId};
 use crate::execute::ReplyRoom;
 use crate::partition::locked_out;
-use crate::search::worker::WaitingSearches;
 use crate::shared::LARGE_BYTES;
 use crate::transaction::locks::Blocker;
 use crate::users::worker::{refresh_users, refusal_of_deferred};
@@ -35,22 +37,19 @@ use stdx::{Mono, NodeId, planted};
 
 /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
 pub(crate) fn retry_deferred(worker: &mut Worker) {
-    if std::mem::take(&mut worker.deferred.is_unsorted) {
-        worker.deferred.sort_deferred(&worker.fan_outs);
-    }
+    worker.deferred.restore_order(&worker.fan_outs);
     // Per client: whether its commands may proceed in this pass.
     let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
     let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
     // The clients of which a command has become a transaction: the timeouts of those behind it begin again.
     let mut advancing: HashSet<(Owner, u32)> = HashSet::new();
-    let mut replied: HashMap<Owner, usize> = HashMap::new();
-    let mut waiting_searches = WaitingSearches::default();
+    let (mut replied, mut awaited_indexes) = (HashMap::<Owner, usize>::new(), AwaitedIndexes::default());
     for _ in 0..worker.deferred.commands.len() {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
         if deferred.blocker.is_some_and(Blocker::makes_progress) {
             deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
         }
-        if waiting_searches.holds_back(&worker.queues.searches, &deferred) {
+        if awaited_indexes.hold_back(&worker.queues.searches, &deferred) {
             worker.deferred.commands.push_back(deferred);
             continue;
         }
@@ -77,10 +76,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         }
         let goes =
             may_go.entry(client).or_insert_with(|| is_quiet(&worker.clients, &worker.peers, root.owner));
-        *goes = *goes
-            && !worker.clients.is_barred(root.owner, root.slot)
-            && !would_overtake_again(&worker.clients, &worker.env, &worker.peers, &deferred);
-        *goes = *goes && !worker.clients.awaits_room(&worker.env, root);
+        *goes = *goes && !waits_for_its_client(worker, root, &deferred);
         if !*goes && (worker.clients.is_throttled(root) || advancing.contains(&client)) {
             // It waits for its own client, not for the cluster.
             deferred.deadline = worker.env.deadline();
@@ -95,7 +91,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         let room = std::mem::take(&mut worker.queues.reply_room);
         if let Some(deferred) = kept {
             blocked.extend(deferred.blocker.map(|_| client));
-            waiting_searches.note(&worker.queues.searches, &deferred);
+            awaited_indexes.note(&worker.queues.searches, &deferred);
             note_room(worker, root, room);
             worker.deferred.commands.push_back(deferred);
         }
@@ -109,6 +105,13 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             may_go.insert(client, false);
         }
     }
+}
+
+/// Whether a command has to wait for earlier ones of its client, or until that has read its replies.
+fn waits_for_its_client(worker: &Worker, client: ReplyTo, deferred: &Deferred) -> bool {
+    worker.clients.is_barred(client.owner, client.slot)
+        || would_overtake_again(&worker.clients, &worker.env, &worker.peers, deferred)
+        || worker.clients.awaits_room(&worker.env, client)
 }
 
 /// Whether a request of a link has to wait for an earlier one of its client that is in a transaction.
