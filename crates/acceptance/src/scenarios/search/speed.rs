@@ -1,11 +1,11 @@
 //! Text queries and aggregations beside the last release and tantivy, and what an index costs writes and memory.
 
-use super::model::{call, exchange, text, words};
-use super::vectors::{RELEASED, await_index};
+use super::model::{call, exchange, words};
+use super::vectors::{RELEASED, await_index, succeed};
 use harness::Result;
 use harness::context::Context;
 use harness::report::Report;
-use harness::resp_client::{Reply, RespClient};
+use harness::resp_client::RespClient;
 use harness::servers::{Running, SERVER_PROCESSOR, Target, cpu_of};
 use std::process::Command;
 use std::time::Duration;
@@ -117,9 +117,7 @@ fn measure(target: &Target, documents: &[[String; 5]]) -> Result<(Vec<f64>, f64)
 fn cpu_us(server: &Running, client: &mut RespClient, commands: &[Vec<Vec<u8>>]) -> Result<f64> {
     let (before, mut times) = (cpu_of(server.pid())?, 0.0);
     loop {
-        if let Some(error) = exchange(client, commands)?.iter().find(|it| matches!(it, Reply::Error(_))) {
-            return Err(text(error).into());
-        }
+        succeed(client, commands)?;
         let cpu = cpu_of(server.pid())? - before;
         times += 1.0;
         if cpu >= Duration::from_secs(1) {

@@ -20,6 +20,7 @@ const ROUNDING: f32 = 1e-5;
 /// The default of RedisVL's semantic cache.
 const RADIUS: f32 = 0.1;
 const RANGE_QUERIES: usize = 5_000;
+const RANGE_PIPELINE: usize = 16;
 const MISSING: &str = "there are no embeddings in ../shared/vectors";
 
 type Vector = Vec<f32>;
@@ -29,6 +30,8 @@ type Command = Vec<Vec<u8>>;
 struct Data {
     base: Vec<Vector>,
     queries: Vec<(Vector, f32)>,
+    /// How many vectors are within [`RADIUS`] of the queries, in all.
+    within: usize,
 }
 
 impl Data {
@@ -48,18 +51,16 @@ impl Data {
                 .map(|by| &base[(at + by as usize) % real]);
             base.push(unit((0..DIMENSIONS).map(|it| a[it] + 0.6 * b[it] + 0.4 * c[it]).collect()));
         }
-        let tenth = |query: &Vector| {
-            *base
-                .iter()
-                .map(|it| dot(it, query))
-                .collect::<Vec<_>>()
-                .select_nth_unstable_by(NEIGHBOURS - 1, |a, b| b.total_cmp(a))
-                .1
+        let mut within = 0;
+        let mut tenth = |query: &Vector| {
+            let mut cosines: Vec<f32> = base.iter().map(|it| dot(it, query)).collect();
+            within += cosines.iter().filter(|it| 1.0 - **it <= RADIUS).count();
+            *cosines.select_nth_unstable_by(NEIGHBOURS - 1, |a, b| b.total_cmp(a)).1
         };
         let all = read("queries.f16")?;
         let queries =
             all.iter().step_by(all.len() / queries).map(|query| (query.clone(), tenth(query))).collect();
-        Ok(Data { base, queries })
+        Ok(Data { base, queries, within })
     }
 
     /// Key `n` gets the vector `n + shift`.
@@ -74,10 +75,7 @@ impl Data {
                 .iter()
                 .map(|key| command(*key, blob(&self.base[(key + shift) % self.base.len()])))
                 .collect();
-            if let Some(error) = exchange(client, &commands)?.iter().find(|it| matches!(it, Reply::Error(_)))
-            {
-                return Err(text(error).into());
-            }
+            succeed(client, &commands)?;
         }
         Ok(())
     }
@@ -98,6 +96,24 @@ impl Data {
             }
         }
         Ok(right as f64 / (NEIGHBOURS * self.queries.len()) as f64)
+    }
+
+    /// The share of the vectors within the radius that ranges find.
+    fn range_recall(&self, client: &mut RespClient) -> Result<f64> {
+        let mut found = 0.0;
+        for (query, _) in &self.queries {
+            let reply = text(&client.command(&range(query))?);
+            found += reply.split(' ').next().unwrap_or_default().parse::<f64>().map_err(|_| reply.clone())?;
+        }
+        Ok(found / self.within as f64)
+    }
+
+    /// The microseconds of CPU time for a range, in pipelines of this length.
+    fn range_cost(&self, server: &Running, client: &mut RespClient, pipeline: usize) -> Result<f64> {
+        let commands = Vec::from_iter(self.queries.iter().cycle().take(RANGE_QUERIES).map(|it| range(&it.0)));
+        let before = cpu_of(server.pid())?;
+        commands.chunks(pipeline).try_for_each(|some| succeed(client, some))?;
+        Ok((cpu_of(server.pid())? - before).as_secs_f64() * 1e6 / RANGE_QUERIES as f64)
     }
 
     /// The recall, and the microseconds of CPU time for a query, over a second.
@@ -123,6 +139,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
     let memory = client.figure("memory", "used_memory")? as f64;
     report.at_least("recall of HNSW", data.recall(&mut client, 0, &knn("hnsw", ""))?, 0.99, "");
+    report.at_least("recall of ranges", data.range_recall(&mut client)?, 0.99, "");
     for round in 1..=5 {
         data.write(&mut client, 1_009 * round, hset)?;
         await_index(&mut client, "hnsw")?;
@@ -172,6 +189,7 @@ pub(crate) fn run_speed(context: &Context) -> Result<Report> {
                 break;
             }
         }
+        report.at_least(&format!("{len}: recall of ranges"), data.range_recall(&mut client)?, 0.99, "");
         if len == 10_000 {
             ranges(context, &data, (&ours, &mut client), &mut report)?;
         }
@@ -183,38 +201,34 @@ pub(crate) fn run_speed(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// What a semantic cache sends, beside the last release, whose ranges are exact.
+/// Beside the last release, which measures every vector.
 fn ranges(
     context: &Context,
     data: &Data,
     ours: (&Running, &mut RespClient),
     report: &mut Report,
 ) -> Result<()> {
-    let query = format!("@v:[VECTOR_RANGE {RADIUS} $v]=>{{$YIELD_DISTANCE_AS: d}}");
-    let head = [
-        words("FT.SEARCH hnsw"),
-        vec![query.into()],
-        words("RETURN 1 d SORTBY d LIMIT 0 1 DIALECT 2 PARAMS 2 v"),
-    ]
-    .concat();
-    // The matches of all queries, and the microseconds of one.
-    let measure = |server: &Running, client: &mut RespClient| -> Result<(f64, f64)> {
-        let (before, mut found) = (cpu_of(server.pid())?, 0.0);
-        for (query, _) in data.queries.iter().cycle().take(RANGE_QUERIES) {
-            let reply = text(&client.command(&[&head[..], &[blob(query)]].concat())?);
-            found += reply.split(' ').next().unwrap_or_default().parse::<f64>().map_err(|_| reply.clone())?;
-        }
-        Ok((found, (cpu_of(server.pid())? - before).as_secs_f64() * 1e6 / RANGE_QUERIES as f64))
-    };
     let (released, mut client) = start(&context.root.join(RELEASED), data)?;
-    let ((found, own), (all, theirs)) = (measure(ours.0, ours.1)?, measure(&released, &mut client)?);
-    report.note(format!(
-        "a range of {:.1} vectors: {own:.0} us; the last release {theirs:.0} us",
-        all / RANGE_QUERIES as f64
-    ));
-    report.at_least("recall of a range", found / all, 0.99, "");
-    report.at_least("speed of a range, of the last release's", theirs / own, 5.0, "x");
+    for (name, pipeline) in [("one at a time", 1), ("in pipelines", RANGE_PIPELINE)] {
+        let own = data.range_cost(ours.0, ours.1, pipeline)?;
+        let theirs = data.range_cost(&released, &mut client, pipeline)?;
+        report.note(format!("ranges {name}: {own:.0} us; the last release {theirs:.0} us"));
+        report.at_least(&format!("speed of ranges {name}, of the last release's"), theirs / own, 5.0, "x");
+    }
     Ok(())
+}
+
+/// What a semantic cache sends.
+fn range(query: &Vector) -> Command {
+    let condition = format!("@v:[VECTOR_RANGE {RADIUS} $v]=>{{$YIELD_DISTANCE_AS: d}}");
+    let options = words("RETURN 1 d SORTBY d LIMIT 0 1 DIALECT 2 PARAMS 2 v");
+    [words("FT.SEARCH hnsw"), vec![condition.into()], options, vec![blob(query)]].concat()
+}
+
+/// Sends a pipeline, in which no command may fail.
+pub(super) fn succeed(client: &mut RespClient, commands: &[Command]) -> Result<()> {
+    let replies = exchange(client, commands)?;
+    replies.iter().find(|it| matches!(it, Reply::Error(_))).map_or(Ok(()), |error| Err(text(error).into()))
 }
 
 fn start(binary: &std::path::Path, data: &Data) -> Result<(Running, RespClient)> {
