@@ -3,6 +3,9 @@
 //! A new vector is linked later, and until then every query measures it. A removed one is freed at once, and its
 //! neighbours are linked among each other (as in Xu et al., "In-Place Updates of a Graph Index", 2025). Other links
 //! to it stay until their node is pruned: they lead nowhere, or to a later vector with its id, which does no harm.
+//!
+//! Copies of one vector are linked as if they lay on a line, in the order of their ids. Otherwise all would link to the
+//! same few, and most could not be reached.
 
 #[cfg(test)]
 mod tests;
@@ -65,6 +68,19 @@ pub(super) struct Graph {
 /// A vector, and its neighbours by level.
 pub(super) struct Links(u32, Vec<Vec<u32>>);
 
+/// How far the vector with an id is.
+trait Distance: Fn(u32, &Point) -> f32 {}
+
+impl<D: Fn(u32, &Point) -> f32> Distance for D {}
+
+/// That by which a vector is linked.
+fn link_distance(id: u32, point: &Point) -> impl Distance {
+    move |other_id: u32, other: &Point| match point.link_distance(other) {
+        0.0 => id.abs_diff(other_id) as f32 * f32::MIN_POSITIVE,
+        distance => distance,
+    }
+}
+
 /// What a walk looks for.
 struct Goal<'a, D> {
     distance: D,
@@ -124,7 +140,7 @@ impl Graph {
                 let node = self.node(one);
                 let strangers =
                     neighbours.iter().filter(|other| **other != one && !node.links[level].contains(other));
-                if let Some(nearest) = strangers.map(|other| self.near(&node.point, *other)).min() {
+                if let Some(nearest) = strangers.map(|other| self.near(one, *other)).min() {
                     self.add_link(one, nearest.id(), level);
                     self.add_link(nearest.id(), one, level);
                 }
@@ -138,12 +154,7 @@ impl Graph {
         let id = self.unlinked.min()?;
         let top = (u64::MAX / mix64(self.insertions + 1).max(1)).ilog(self.field.links as u64) as usize;
         let (point, ef) = (self.point(id), self.field.ef_construction.max(self.field.links));
-        let goal = Goal {
-            distance: |other: &Point| point.link_distance(other),
-            ef,
-            radius: f32::MIN,
-            accepts: &|_| true,
-        };
+        let goal = Goal { distance: link_distance(id, point), ef, radius: f32::MIN, accepts: &|_| true };
         let mut entry = self.descend(&goal.distance, top);
         let mut links = vec![Vec::new(); top + 1];
         for level in (0..=top).rev() {
@@ -175,7 +186,7 @@ impl Graph {
         radius: Option<f32>,
         accepts: &dyn Fn(u32) -> bool,
     ) -> Option<Vec<u32>> {
-        let distance = |other: &Point| point.rough_distance(other);
+        let distance = |_, other: &Point| point.rough_distance(other);
         let goal = Goal { distance, ef, radius: radius.unwrap_or(f32::MIN), accepts };
         let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0)?, 0);
         let is_within = |it: &Near| radius.is_none_or(|radius| it.distance() <= radius);
@@ -183,9 +194,9 @@ impl Graph {
     }
 
     /// The nearest node above a level, or else the top one.
-    fn descend(&self, distance: &impl Fn(&Point) -> f32, to: usize) -> Option<Near> {
+    fn descend(&self, distance: &impl Distance, to: usize) -> Option<Near> {
         let &(top, entry) = self.by_level.last()?;
-        let mut best = Near::new(distance(self.point(entry)), entry);
+        let mut best = Near::new(distance(entry, self.point(entry)), entry);
         for level in (to + 1..=top.into()).rev() {
             while let Some(nearer) =
                 self.measured_links(distance, best.id(), level).min().filter(|it| *it < best)
@@ -197,7 +208,7 @@ impl Graph {
     }
 
     /// The nodes, the nearest first, and false if it has given up.
-    fn walk(&self, goal: &Goal<'_, impl Fn(&Point) -> f32>, from: Near, level: usize) -> (Vec<Near>, bool) {
+    fn walk(&self, goal: &Goal<'_, impl Distance>, from: Near, level: usize) -> (Vec<Near>, bool) {
         let (&Goal { ref distance, ef, accepts, .. }, edge) = (goal, Near::new(goal.radius, u32::MAX));
         let mut seen = vec![0u64; self.nodes.len().div_ceil(64)];
         let mut is_new = |id: u32| {
@@ -247,8 +258,8 @@ impl Graph {
             return self.links_mut(from, level).push(to);
         }
         let mut all: Vec<Near> = self
-            .measured_links(&|other| node.point.link_distance(other), from, level)
-            .chain([self.near(&node.point, to)])
+            .measured_links(&link_distance(from, &node.point), from, level)
+            .chain([self.near(from, to)])
             .collect();
         all.sort_unstable();
         // With room for the next few.
@@ -258,14 +269,10 @@ impl Graph {
     /// The nearest of these sorted ones that lie in different directions.
     fn diverse(&self, sorted: &[Near], level: usize, most: usize) -> Vec<u32> {
         let mut chosen = Vec::with_capacity(self.links_max(level));
-        let mut equal = 0;
-        for (at, near) in sorted.iter().enumerate() {
-            // Many copies of one vector would link only to each other.
-            equal = if at > 0 && sorted[at - 1].distance() == near.distance() { equal + 1 } else { 0 };
-            let point = &self.node(near.id()).point;
+        for near in sorted {
             let is_covered =
-                |other: &u32| self.near(point, *other).distance() * PRUNING_SLACK < near.distance();
-            if equal <= most / 4 && !chosen.iter().any(is_covered) {
+                |other: &u32| self.near(near.id(), *other).distance() * PRUNING_SLACK < near.distance();
+            if !chosen.iter().any(is_covered) {
                 chosen.push(near.id());
             }
             if chosen.len() == most.min(self.links_max(level)) {
@@ -275,12 +282,7 @@ impl Graph {
         chosen
     }
 
-    fn measured_links(
-        &self,
-        distance: &impl Fn(&Point) -> f32,
-        of: u32,
-        level: usize,
-    ) -> impl Iterator<Item = Near> {
+    fn measured_links(&self, distance: &impl Distance, of: u32, level: usize) -> impl Iterator<Item = Near> {
         self.measured(distance, &self.node(of).links[level], level).map(|(near, _)| near)
     }
 
@@ -288,7 +290,7 @@ impl Graph {
     #[inline]
     fn measured<'a>(
         &'a self,
-        distance: &impl Fn(&Point) -> f32,
+        distance: &impl Distance,
         ids: &[u32],
         level: usize,
     ) -> impl Iterator<Item = (Near, &'a Node)> {
@@ -298,7 +300,7 @@ impl Graph {
         ahead.by_ref().take(PREFETCHED_AHEAD).for_each(|(_, node)| node.point.prefetch());
         nodes.map(move |(id, node)| {
             ahead.next().into_iter().for_each(|(_, node)| node.point.prefetch());
-            (Near::new(distance(&node.point), id), node)
+            (Near::new(distance(id, &node.point), id), node)
         })
     }
 
@@ -306,8 +308,8 @@ impl Graph {
         if level == 0 { 2 * self.field.links } else { self.field.links }
     }
 
-    fn near(&self, point: &Point, id: u32) -> Near {
-        Near::new(point.link_distance(self.point(id)), id)
+    fn near(&self, from: u32, id: u32) -> Near {
+        Near::new(link_distance(from, self.point(from))(id, self.point(id)), id)
     }
 
     /// The node that a link leads to, if any.

@@ -9,6 +9,8 @@ use stdx::prefetch::prefetch_address;
 const QUANTIZED_DIMENSIONS_MIN: usize = 128;
 /// More than floating-point arithmetic can change a sum by, as a share of the sizes of its terms.
 const ROUNDING_MAX: f32 = 1e-4;
+/// Rounded vectors count as copies below this share of their squared length, where arithmetic cannot tell them apart.
+const COPY_DISTANCE_MAX: f32 = 1e-6;
 /// The sum of this and a small number has the nearest integer to that number in its lowest bits.
 const ROUNDER: f32 = (3 << 22) as f32;
 const LINE_BYTES: usize = 64;
@@ -26,7 +28,7 @@ enum Components {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Point {
     components: Components,
-    /// Of the exact vector, and of its difference from these components.
+    /// Of these components, and of their difference from the exact vector.
     length: f32,
     error: f32,
     metric: Metric,
@@ -54,9 +56,9 @@ impl Estimate {
 impl Point {
     pub(crate) fn new(vector: &Vector, field: &VectorField) -> Point {
         let (exact, metric) = (&vector.single[..], field.metric);
-        let length = dot(exact, exact).sqrt();
         // Under L2, vectors may be far longer than they are apart.
         if metric == Metric::L2 || exact.len() < QUANTIZED_DIMENSIONS_MIN {
+            let length = dot(exact, exact).sqrt();
             let error =
                 if vector.double.is_empty() { 0.0 } else { (length * f32::EPSILON).max(f32::MIN_POSITIVE) };
             return Point { components: Components::Floats(exact.into()), length, error, metric };
@@ -68,31 +70,39 @@ impl Point {
             exact.iter().map(|it| ((it / scale + ROUNDER).to_bits() as i8).max(-i8::MAX)).collect();
         let rounded: Vec<f32> = bytes.iter().map(|it| f32::from(*it) * scale).collect();
         let error = squared_distance(exact, &rounded).sqrt().max(f32::MIN_POSITIVE);
+        let length = (dot_of_bytes(&bytes, &bytes) as f32).sqrt() * scale;
         Point { components: Components::Bytes(bytes, scale), length, error, metric }
     }
 
     #[inline]
     pub(super) fn rough_distance(&self, other: &Point) -> f32 {
         match (&self.components, &other.components) {
-            (Components::Bytes(a, a_scale), Components::Bytes(b, b_scale)) => {
-                1.0 - dot_of_bytes(a, b) as f32 * a_scale * b_scale
-            }
             (Components::Floats(a), Components::Floats(b)) => self.metric.distance(a, b),
-            _ => unreachable!("the vectors of a field have one form"),
+            _ => 1.0 - self.product(other),
         }
     }
 
-    /// What a graph is linked by. Under inner product that is the Euclidean distance: by the product, only the longest
-    /// vectors would get links, and no walk would reach the others once those are removed.
+    /// What a graph is linked by: a multiple of the squared Euclidean distance, and 0 for a copy. By the inner product,
+    /// only the longest vectors would get links, and no walk would reach the others once those are removed.
     #[inline]
     pub(super) fn link_distance(&self, other: &Point) -> f32 {
-        match (self.metric, &self.components, &other.components) {
-            (Metric::InnerProduct, Components::Floats(a), Components::Floats(b)) => squared_distance(a, b),
-            (Metric::InnerProduct, ..) => {
-                (self.length.powi(2) + other.length.powi(2)) / 2.0 + (self.rough_distance(other) - 1.0)
-            }
-            _ => self.rough_distance(other),
+        if let (Components::Floats(a), Components::Floats(b)) = (&self.components, &other.components) {
+            return squared_distance(a, b);
         }
+        let squares = (self.length.powi(2) + other.length.powi(2)) / 2.0;
+        let distance = squares - self.product(other);
+        if distance < squares * COPY_DISTANCE_MAX { 0.0 } else { distance }
+    }
+
+    /// Of rounded vectors.
+    #[inline]
+    fn product(&self, other: &Point) -> f32 {
+        let (Components::Bytes(a, a_scale), Components::Bytes(b, b_scale)) =
+            (&self.components, &other.components)
+        else {
+            unreachable!("the vectors of a field have one form")
+        };
+        dot_of_bytes(a, b) as f32 * a_scale * b_scale
     }
 
     /// The error follows from the inequalities of the triangle, and of Cauchy and Schwarz.

@@ -52,3 +52,42 @@ fn neighbours_are_found_after_replacements_removals_and_many_copies() {
         );
     }
 }
+
+#[test]
+fn a_range_finds_all_copies_of_a_vector_also_after_replacements() {
+    for (dimensions, metric, noise) in [
+        ("8", "L2", 0.0),
+        ("8", "COSINE", 0.0),
+        ("128", "IP", 0.0),
+        ("128", "COSINE", 1e-6),
+        ("128", "COSINE", 1e-3),
+    ] {
+        let words = [
+            "HNSW",
+            "8",
+            "TYPE",
+            "FLOAT32",
+            "EF_CONSTRUCTION",
+            "64",
+            "DIM",
+            dimensions,
+            "DISTANCE_METRIC",
+            metric,
+        ];
+        let field = VectorField::parse(&mut Arguments(&words.map(str::as_bytes))).unwrap();
+        let (mut graph, mut random) = (Graph::new(field), Random::seeded(1));
+        let mut draw =
+            || Vec::from_iter((0..field.dimensions).map(|_| random.below(2_000) as f64 / 1e3 - 1.0));
+        let (copied, point_of) = (draw(), |numbers| Point::new(&field.prepared(numbers).unwrap(), &field));
+        for nth in 0..2_000 {
+            let near = |numbers: Vec<f64>| copied.iter().zip(numbers).map(|(a, b)| a + b * noise).collect();
+            graph.set(nth % 1_000, point_of(if nth % 3 == 0 { near(draw()) } else { draw() }));
+            link_one(&mut graph);
+        }
+        let point = point_of(copied);
+        let radius = point.rough_distance(&point) + 0.01;
+        let found = graph.search(&point, field.range_ef(), Some(radius), &|_| true).unwrap();
+        let copies = found.iter().filter(|id| (*id + 1_000) % 3 == 0).count();
+        assert!(copies >= 330, "{dimensions} {metric} {noise}: {copies} of 333");
+    }
+}
