@@ -9,6 +9,7 @@ const NUMBER: u8 = 0;
 const TEXT: u8 = 1;
 const LIST: u8 = 2;
 const NULL: u8 = 3;
+const TOO_LARGE: &str = "bytes to reserve for the result: ";
 /// About the nanoseconds to encode or decode a cell, beside its text.
 const CELL_COST: usize = 30;
 
@@ -63,6 +64,16 @@ impl Partial {
     pub(crate) fn sum(&self, at: usize) -> f64 {
         self.sums.get(at).copied().unwrap_or(0.0)
     }
+}
+
+/// The error that takes the place of a result of about this size, for which the client's node has no room yet.
+pub fn too_large(result_bytes: usize) -> String {
+    format!("{TOO_LARGE}{result_bytes}")
+}
+
+/// The size that an error names, if it is that one.
+pub fn announced_bytes(error: &[u8]) -> Option<u64> {
+    str::from_utf8(error.strip_prefix(TOO_LARGE.as_bytes())?).ok()?.trim_end().parse().ok()
 }
 
 fn write_head(out: &mut Vec<u8>, code: u8, word: u64) {

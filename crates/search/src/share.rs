@@ -15,7 +15,7 @@ use crate::index::{Place, Snapshot};
 use crate::info::Counts;
 use crate::matcher::Compiler;
 use crate::pace::Pace;
-use crate::partial::Partial;
+use crate::partial::{Partial, too_large};
 use crate::query::Query;
 use crate::request::{Output, Request, Selection, Wanted};
 use crate::score::{Scoring, Statistics};
@@ -46,6 +46,8 @@ pub struct Share<'a> {
     pub keys: &'a dyn Keys,
     /// The most memory of the result.
     pub bytes_max: usize,
+    /// Once its rows take more, it stops with the error [`crate::too_large`] and an estimate of their size.
+    pub room_bytes: usize,
     /// For hash tables and samples. Clients must not know it.
     pub seed: u64,
 }
@@ -90,7 +92,12 @@ impl Share<'_> {
             let has_scores = nth == 0 && request.columns.iter().any(|it| it.source == Source::Score);
             let rows = Rows { share: self, request, query: &selection.query, scoring: &scoring, has_scores };
             let mut collector = Collector::new(request, selection, context, self);
-            let total = self.collect(&rows, selection, context, &mut collector, pace).await?;
+            let total = self.collect(&rows, selection, context, &mut collector, pace).await;
+            if let Some(row_bytes) = collector.row_bytes_beyond_room() {
+                let len = self.count(&rows, pace).await?.min(collector.kept());
+                return Err(too_large(len.saturating_mul(row_bytes).min(self.bytes_max)));
+            }
+            let total = total?;
             found.sums[0] += total.max(collector.passed) as f64;
             found.rows.append(&mut collector.finish(pace).await);
         }
@@ -185,6 +192,15 @@ impl Share<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn count(&self, rows: &Rows<'_>, pace: &mut Pace) -> Result<usize> {
+        let (mut compiler, mut count) = (Compiler::new(self, rows.query, None), 0);
+        for segment in self.snapshot.by_size() {
+            let Some(scan) = compiler.scan(segment, pace).await? else { continue };
+            count += scan.count(usize::MAX, pace).await;
+        }
+        Ok(count)
     }
 
     async fn own_statistics(&self, query: &Query, pace: &mut Pace) -> Result<Statistics> {

@@ -8,7 +8,7 @@ use crate::base::TransactionId;
 use crate::execute::{Executed, Executor};
 use crate::memory::usage::Usage;
 use crate::partition::{PartitionLocks, Refusal};
-use crate::search::wire::Phase;
+use crate::search::wire::{Phase, Room};
 use crate::search::{LiveIndex, NotYet};
 use crate::wire::Route;
 use commands::acl::FoundKeys;
@@ -42,6 +42,7 @@ pub(crate) struct Search {
     pub(crate) clock: Clock,
     /// See [`result_bytes_max`].
     pub(crate) bytes_max: usize,
+    pub(crate) room: Room,
     pub(crate) locks: Arc<PartitionLocks>,
     pub(crate) index: Arc<LiveIndex>,
     pub(crate) routes: Vec<Route>,
@@ -92,7 +93,10 @@ impl SearchJob {
         let own = Arc::clone(&search);
         SearchJob {
             running: Some(Box::pin(async move {
-                Ok(own.run(time_max).await?.encode(&mut Pace::default()).await)
+                let room_bytes = own.room_bytes();
+                let found = own.run(time_max).await?.encode(&mut Pace::default()).await;
+                // The size of groups is known only now.
+                if found.len() > room_bytes { Err(search::too_large(found.len())) } else { Ok(found) }
             })),
             search,
             result: None,
@@ -191,12 +195,23 @@ impl Search {
             (snapshot, keys.written) = (Arc::new(with_own_writes), Some((id, written)));
         }
         let Search { ref partitions, bytes_max, seed, .. } = *self;
-        let share = Share { snapshot: &snapshot, partitions, keys: &keys, bytes_max, seed };
+        let share = Share {
+            snapshot: &snapshot,
+            partitions,
+            keys: &keys,
+            bytes_max,
+            room_bytes: self.room_bytes(),
+            seed,
+        };
         match &self.request {
             None => Ok(share.info(built)),
             Some(request) if self.phase == Phase::Statistics => share.statistics(request, pace).await,
             Some(request) => share.find(request, &self.context, pace).await,
         }
+    }
+
+    fn room_bytes(&self) -> usize {
+        if let Room::UpTo(bytes) = self.room { bytes as usize } else { usize::MAX }
     }
 
     fn awaits_transaction(&self) -> bool {

@@ -17,14 +17,24 @@ pub(crate) enum Phase {
     KeysToDelete = 2,
 }
 
+/// How large a result the client's node can take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Room {
+    /// It has no limit of memory, or cannot wait. Nothing else is sent below feature level 9.
+    Any,
+    /// In place of a larger one, the reply is [`search::too_large`].
+    UpTo(u64),
+    /// It has reserved memory, which other clients may be waiting for.
+    Reserved,
+}
+
 #[derive(PartialEq, Debug)]
 pub(crate) struct SearchShare<'a> {
     pub(crate) arguments: &'a [&'a [u8]],
     pub(crate) phase: Phase,
     /// The id of the index.
     pub(crate) index: u64,
-    /// A larger result is not sent: the reply is [`too_large`]. From feature level 9.
-    pub(crate) result_bytes_max: Option<u64>,
+    pub(crate) room: Room,
     /// Those of all primaries, or nothing.
     pub(crate) statistics: &'a [u8],
     /// The user, if that is restricted.
@@ -32,11 +42,19 @@ pub(crate) struct SearchShare<'a> {
 }
 
 impl<'a> SearchShare<'a> {
+    /// Whether it waits for its turn only behind others of its kind.
+    pub(crate) fn has_priority(&self) -> bool {
+        self.room == Room::Reserved && !stdx::planted("keep-reserved-memory-waiting")
+    }
+
     pub(crate) fn encode(&self) -> Argv {
+        let room = match self.room {
+            Room::Any => None,
+            Room::UpTo(bytes) => Some(bytes),
+            Room::Reserved => Some(u64::MAX),
+        };
         let mut head = SmallVec::<u8, 18>::from(&[self.phase as u8, self.caller.is_some().into()]);
-        head.extend(
-            [Some(self.index), self.result_bytes_max].into_iter().flatten().flat_map(u64::to_le_bytes),
-        );
+        head.extend([Some(self.index), room].into_iter().flatten().flat_map(u64::to_le_bytes));
         let no_user = [&b""[..]; users::wire::ARGUMENTS];
         let no_user = if self.caller.is_none() { &no_user[..] } else { &[] };
         let mut argv = Argv::copy_of(&[self.arguments, &[&head, self.statistics], no_user].concat());
@@ -51,29 +69,25 @@ impl<'a> SearchShare<'a> {
             return None;
         };
         let phase = *[Phase::Statistics, Phase::Results, Phase::KeysToDelete].get(usize::from(*phase))?;
-        let ([index, limit @ ..], []) = numbers.as_chunks() else { return None };
+        let ([index, room @ ..], []) = numbers.as_chunks() else { return None };
         Some(SearchShare {
             arguments,
             phase,
             index: u64::from_le_bytes(*index),
-            result_bytes_max: limit.first().copied().map(u64::from_le_bytes),
+            room: match room.first().copied().map(u64::from_le_bytes) {
+                None => Room::Any,
+                Some(u64::MAX) => Room::Reserved,
+                Some(bytes) => Room::UpTo(bytes),
+            },
             statistics,
             caller: (*has_caller != 0).then_some(caller),
         })
     }
 }
 
-const TOO_LARGE: &str = "TOOLARGE ";
-
-/// The error that takes the place of a result of this size.
-pub(crate) fn too_large(result_bytes: usize) -> String {
-    format!("{TOO_LARGE}{result_bytes}")
-}
-
-/// The size that a reply names, if it is that error.
+/// The size that a reply names, if it is [`search::too_large`].
 pub(crate) fn announced_bytes(reply: &[u8]) -> Option<u64> {
-    let size = reply.strip_prefix(b"-")?.strip_prefix(TOO_LARGE.as_bytes())?;
-    str::from_utf8(size).ok()?.trim_end().parse().ok()
+    search::announced_bytes(reply.strip_prefix(b"-ERR ")?)
 }
 
 #[cfg(test)]
@@ -82,14 +96,17 @@ mod tests {
 
     #[test]
     fn its_form_stays() {
-        let heads: [(_, &[u8]); 2] =
-            [(None, b"\x01\0\x07\0\0\0\0\0\0\0"), (Some(9), b"\x01\0\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0")];
-        for (result_bytes_max, head) in heads {
+        let heads: [(_, &[u8]); 3] = [
+            (Room::Any, b"\x01\0\x07\0\0\0\0\0\0\0"),
+            (Room::Reserved, b"\x01\0\x07\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff"),
+            (Room::UpTo(9), b"\x01\0\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"),
+        ];
+        for (room, head) in heads {
             let share = SearchShare {
                 arguments: &[b"FT.INFO", b"i"],
                 phase: Phase::Results,
                 index: 7,
-                result_bytes_max,
+                room,
                 statistics: b"s",
                 caller: None,
             };
@@ -97,6 +114,6 @@ mod tests {
             assert!(share.encode().iter().eq(argv));
             assert_eq!((SearchShare::decode(&argv), SearchShare::decode(&argv[..6])), (Some(share), None));
         }
-        assert_eq!((too_large(12), announced_bytes(b"-TOOLARGE 12\r\n")), ("TOOLARGE 12".into(), Some(12)));
+        assert_eq!(announced_bytes(b"-ERR bytes to reserve for the result: 12\r\n"), Some(12));
     }
 }

@@ -8,16 +8,16 @@ use crate::base::{Delivery, ReplyTo};
 use crate::memory::usage::UNRESERVED_SHARE;
 use crate::search::LiveIndex;
 use crate::search::execute::{SearchJob, TIME_SHARE, timed_out};
+use crate::search::wire::Room;
 use crate::shared::LARGE_BYTES;
 use crate::worker::env::Env;
-use crate::worker::env::pressure::OVER_BUDGET_BYTES;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::Mono;
 
-/// Further searches wait without holding memory.
+/// Further searches wait without holding memory. As many again may run for which memory is reserved.
 const JOBS_MAX: usize = 8;
 const WAIT_PERIOD: Duration = Duration::from_millis(1);
 
@@ -50,20 +50,24 @@ pub(crate) struct Searches {
 }
 
 impl Searches {
-    /// What the results of a further search may take without a reservation; `None` without a limit of memory.
+    /// What the results of a further search may take without a reservation.
     ///
-    /// It falls with the number of searches, down to what any connection may hold, since their results may all come at once.
-    pub(crate) fn unreserved_bytes(&self, env: &Env) -> Option<u64> {
-        let usage = &env.memory.usage;
-        let budget = Some(usage.transit_budget()).filter(|budget| *budget < u64::MAX)?;
+    /// It falls with the number of searches, since their results may all come at once.
+    pub(crate) fn unreserved_room(&self, env: &Env) -> Room {
+        let (usage, budget) = (&env.memory.usage, env.memory.usage.transit_budget());
+        if budget == u64::MAX {
+            return Room::Any;
+        }
         let sharers = UNRESERVED_SHARE + self.asking * env.node.config.workers as u64;
-        Some((budget.saturating_sub(usage.transit_bytes()) / sharers).max(OVER_BUDGET_BYTES as u64))
+        Room::UpTo(budget.saturating_sub(usage.transit_bytes()) / sharers)
     }
 
     /// Those that wait for another index do not count.
-    pub(crate) fn is_full(&self, index: &LiveIndex) -> bool {
+    pub(crate) fn is_full(&self, index: &LiveIndex, is_reserved: bool) -> bool {
         let counts = |job: &SearchJob| {
-            job.result.is_none() && (job.has_begun() || std::ptr::eq(&*job.search.index, index))
+            job.result.is_none()
+                && (job.search.room == Room::Reserved) == is_reserved
+                && (job.has_begun() || std::ptr::eq(&*job.search.index, index))
         };
         self.shares.iter().filter(|(_, job)| counts(job)).count() + self.merges.len() >= JOBS_MAX
     }
@@ -120,14 +124,19 @@ impl Searches {
         let is_void = |(_, job): &(_, SearchJob)| job.search.index.is_dropped.load(Relaxed);
         let mut has_ended = self.shares.iter().any(is_void);
         self.shares.retain(|it| !is_void(it));
-        // While the jobs hold more than the budget, only the largest of the large ones goes on.
-        let running = self.shares.iter().filter(|(_, job)| job.is_runnable());
-        let largest = running.map(|(_, job)| job.held_bytes).max().unwrap_or(0);
+        // While the jobs hold more than the budget, only the oldest of the large ones goes on.
+        let is_large = |job: &SearchJob| job.is_runnable() && job.held_bytes > LARGE_BYTES as i64;
+        let oldest = self
+            .shares
+            .iter()
+            .filter(|(_, job)| is_large(job))
+            .min_by_key(|(_, job)| (job.began, job.search.seed));
+        let oldest = oldest.map(|(reply_to, _)| *reply_to);
         let is_short = self.buffered_bytes() as u64 > env.memory.usage.transit_budget();
         for _ in 0..self.shares.len() {
             self.shares.rotate_left(1);
-            let Some((_, job)) = self.shares.back_mut() else { break };
-            if is_short && (LARGE_BYTES as i64..largest).contains(&job.held_bytes) {
+            let Some((reply_to, job)) = self.shares.back_mut() else { break };
+            if is_short && is_large(job) && oldest != Some(*reply_to) {
                 continue;
             }
             has_ended |= job.advance(env.now, &*env.node.platform);

@@ -1,5 +1,7 @@
 //! What a search sees, and who may see it. `accept search` compares its results with a scan.
 
+mod load;
+
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
 use std::time::Duration;
@@ -128,44 +130,6 @@ fn searches_that_wait_for_an_index_outlast_moves() {
     });
 }
 
-/// It takes several steps at each primary.
-const SLOW: &str = "FT.AGGREGATE i * LOAD 1 t APPLY strlen(upper(@t)) AS x GROUPBY 0 REDUCE COUNT 0 AS all";
-
-/// More searches than the nodes can answer within their `forward-timeout`.
-fn with_many_waiting() -> (Cluster, Vec<ClientId>) {
-    let forward_timeout = Duration::from_millis(400);
-    let mut cluster = Cluster::settled(Setup { forward_timeout, workers: 1, ..Setup::default() });
-    let clients = Vec::from_iter((0..300).map(|nth| cluster.connect(nth % 2)));
-    cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
-    write_long_documents(&mut cluster, clients[0], 200);
-    cluster.round_max = Duration::from_millis(2);
-    clients.iter().for_each(|client| cluster.send(*client, SLOW));
-    cluster.run(forward_timeout + forward_timeout / 4);
-    (cluster, clients)
-}
-
-#[test]
-fn a_search_waits_for_its_turn_as_long_as_others_are_answered() {
-    stdx::planted::guards_against(&["time-searches-out-in-line"], || {
-        let (mut cluster, clients) = with_many_waiting();
-        for client in clients {
-            assert_eq!(text(&cluster.wait(client)), r#"[(1) ["all" "200"]]"#);
-        }
-    });
-}
-
-#[test]
-fn it_begins_again_if_its_index_is_altered_meanwhile() {
-    stdx::planted::guards_against(&["miss-an-altered-index"], || {
-        let (mut cluster, clients) = with_many_waiting();
-        let admin = cluster.connect(2);
-        cluster.check(admin, "FT.ALTER i SCHEMA ADD g TAG", "OK");
-        for client in clients {
-            assert_eq!(text(&cluster.wait(client)), r#"[(1) ["all" "200"]]"#);
-        }
-    });
-}
-
 #[test]
 fn a_search_finds_an_index_that_is_altered_in_the_middle_of_a_turn() {
     stdx::planted::guards_against(&["route-a-search-by-an-older-map"], || {
@@ -179,65 +143,6 @@ fn a_search_finds_an_index_that_is_altered_in_the_middle_of_a_turn() {
         cluster.send_within_turn(client, ALL);
         cluster.nodes[0].paused = false;
         assert_eq!(text(&cluster.wait(client)), r#"[(1) "k"]"#);
-    });
-}
-
-#[test]
-fn large_results_are_sent_only_as_the_node_of_their_clients_has_room() {
-    stdx::planted::guards_against(&["search-without-room"], || {
-        let mut cluster =
-            Cluster::settled(Setup { workers: 1, transit_bytes_max: 1 << 20, ..Setup::default() });
-        let clients = Vec::from_iter((0..20).map(|_| cluster.connect(0)));
-        cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
-        write_long_documents(&mut cluster, clients[0], 60);
-        let (page, before) = ("FT.SEARCH i * LIMIT 0 100", cluster.net.bytes_sent);
-        let expected = text(&cluster.call(clients[0], page));
-        let result_bytes = cluster.net.bytes_sent - before;
-
-        // Results of the other primary would pile up while one is silent.
-        let before = cluster.net.bytes_sent;
-        cluster.net.stall(2, 0, true);
-        for (nth, client) in clients.iter().enumerate() {
-            let multi = ["MULTI", page, "EXEC"];
-            let commands = if nth % 2 == 0 { &[page][..] } else { &multi };
-            commands.iter().chain(&["PING"]).for_each(|command| cluster.send(*client, command));
-        }
-        cluster.run(Duration::from_millis(100));
-        assert!(
-            cluster.net.bytes_sent - before < result_bytes,
-            "{} {result_bytes}",
-            cluster.net.bytes_sent - before
-        );
-        cluster.net.stall(2, 0, false);
-        cluster.close(clients[18]);
-        for (nth, client) in clients.into_iter().enumerate().filter(|(nth, _)| *nth != 18) {
-            let multi = ["OK".to_owned(), "QUEUED".to_owned(), format!("[{expected}]")];
-            for reply in if nth % 2 == 0 { std::slice::from_ref(&expected) } else { &multi } {
-                assert!(text(&cluster.wait(client)) == *reply, "client {nth}");
-            }
-            assert_eq!(text(&cluster.wait(client)), "PONG");
-        }
-    });
-}
-
-#[test]
-fn results_that_wait_for_a_slow_primary_evict_no_keys() {
-    stdx::planted::guards_against(&["take-waiting-replies-for-overhead"], || {
-        const LIMIT: u64 = 16 << 20;
-        let limited = Some((0, LIMIT, store::eviction::Policy::parse("allkeys-lru").unwrap()));
-        let forward_timeout = Duration::from_secs(5);
-        let setup = Setup { limited, forward_timeout, transit_bytes_max: 1 << 30, ..Setup::default() };
-        let mut cluster = Cluster::settled(setup);
-        let clients = Vec::from_iter((0..50).map(|_| cluster.connect(0)));
-        cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
-        write_long_documents(&mut cluster, clients[0], 60);
-        cluster.net.stall(2, 0, true);
-        clients.iter().for_each(|client| cluster.send(*client, "FT.SEARCH i * LIMIT 0 100"));
-        cluster.run(Duration::from_millis(200));
-        let keys = cluster.nodes[0].shared.keys_held();
-        cluster.nodes[0].allocated.store(LIMIT * 5 / 4, std::sync::atomic::Ordering::Relaxed);
-        cluster.run(Duration::from_millis(1_500));
-        assert_eq!(cluster.nodes[0].shared.keys_held(), keys);
     });
 }
 

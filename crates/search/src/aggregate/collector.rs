@@ -7,7 +7,8 @@ use crate::cell::{Cell, Row, check_size, memory_bytes};
 use crate::column::{DISTANCE, KEY};
 use crate::context::Context;
 use crate::pace::Pace;
-use crate::request::{Output, Request, Selection};
+use crate::partial::too_large;
+use crate::request::{Output, Request, Selection, Wanted};
 use crate::schema::SORTED_BYTES_MAX;
 use crate::segment::{Numbers, Segment, Texts};
 use crate::share::Share;
@@ -27,6 +28,8 @@ pub(crate) struct Collector<'a> {
     order: &'a [(usize, bool)],
     bytes: usize,
     bytes_max: usize,
+    /// See [`Share::room_bytes`].
+    room_bytes: usize,
     /// How many have passed the filters.
     pub(crate) passed: usize,
 }
@@ -67,9 +70,12 @@ impl<'a> Collector<'a> {
             (Some(nearest), _) => (nearest.count, &[(DISTANCE, false)][..]),
             (_, [Step::Sort(order), Step::Limit(ranks), ..]) => (ranks.end, &order[..]),
             (_, [Step::Limit(ranks), ..]) => (ranks.end, &[][..]),
-            _ => (context.count.unwrap_or(usize::MAX), &[][..]),
+            _ => match selection.wanted {
+                Wanted::First { count, .. } => (count, &[][..]),
+                _ => (context.count.unwrap_or(usize::MAX), &[][..]),
+            },
         };
-        let Share { bytes_max, seed, .. } = *share;
+        let Share { bytes_max, room_bytes, seed, .. } = *share;
         let groups = if let [Step::Group(grouping), ..] = begun {
             Some(Groups::new(grouping, bytes_max, seed))
         } else {
@@ -79,7 +85,18 @@ impl<'a> Collector<'a> {
             .as_ref()
             .filter(|_| steps.is_empty())
             .and_then(|it| it.fields(&request.columns, &share.snapshot.schema));
-        Collector { steps, groups, fields, rows: Vec::new(), kept, order, bytes: 0, bytes_max, passed: 0 }
+        Collector {
+            steps,
+            groups,
+            fields,
+            rows: Vec::new(),
+            kept,
+            order,
+            bytes: 0,
+            bytes_max,
+            room_bytes,
+            passed: 0,
+        }
     }
 
     pub(crate) fn kept(&self) -> usize {
@@ -139,7 +156,14 @@ impl<'a> Collector<'a> {
         if is_large || self.rows.len() > self.kept.saturating_add(self.kept.max(DROPPED_MIN)) {
             self.trim(pace).await;
         }
-        check_size(self.rows.len(), self.bytes, self.bytes_max)
+        check_size(self.rows.len(), self.bytes, self.bytes_max)?;
+        self.row_bytes_beyond_room().map_or(Ok(()), |_| Err(too_large(self.bytes)))
+    }
+
+    /// The mean size of its rows, if they need more than its room even when it has dropped all that it may.
+    pub(crate) fn row_bytes_beyond_room(&self) -> Option<usize> {
+        let is_beyond = self.bytes > self.room_bytes && self.bytes <= self.bytes_max;
+        (is_beyond && self.rows.len() <= self.kept).then(|| self.bytes / self.rows.len())
     }
 
     /// The key after which no row is needed, if it is known.

@@ -110,3 +110,28 @@ fn a_range_that_is_sorted_by_distance_reads_only_its_nearest_keys() {
         }
     }
 }
+
+#[test]
+fn a_result_without_room_is_given_up_after_a_few_rows_and_its_size_estimated() {
+    let mut primaries = Primaries::new("SCHEMA n NUMERIC");
+    (0..2_000)
+        .for_each(|n| primaries.set(&n.to_string(), Some(hash(&format!("n {n} t {}", "x".repeat(1_000))))));
+    primaries.room_bytes = 20_000;
+    for (request, rows) in [
+        ("SEARCH * SORTBY n LIMIT 0 500", 500),
+        ("SEARCH @n:[0 999] LIMIT 0 10000", 500),
+        ("AGGREGATE * LOAD 1 t", 1_000),
+        ("AGGREGATE * LOAD 1 t SORTBY 4 @n ASC @t DESC MAX 200", 200),
+    ] {
+        primaries.keys.reads.store(0, Relaxed);
+        let error = primaries.ask(&request.replace("@n:[0 999]", "`@n:[0 999]`"));
+        let bytes = search::announced_bytes(&error.as_bytes()[1..]).unwrap_or_else(|| panic!("{error:.99}"));
+        assert!((rows * 900..rows * 1_400).contains(&bytes), "{request}: {bytes}");
+        assert!(primaries.keys.reads.load(Relaxed) <= 20, "{request}");
+    }
+    for small in
+        ["SEARCH *", "SEARCH `@n:[0 9]` LIMIT 0 10000", "AGGREGATE * LOAD 1 t SORTBY 4 @n ASC @t DESC MAX 5"]
+    {
+        assert!(primaries.ask(small).contains("xxx"), "{small}");
+    }
+}

@@ -61,6 +61,7 @@ pub(crate) struct Primaries {
     pub(crate) index: Index,
     pub(crate) keys: Hashes,
     pub(crate) bytes_max: usize,
+    pub(crate) room_bytes: usize,
     /// Those of the last request.
     pub(crate) slices: usize,
 }
@@ -98,6 +99,7 @@ impl Primaries {
             schema,
             keys: Hashes::default(),
             bytes_max: 64 << 20,
+            room_bytes: usize::MAX,
             slices: 0,
         }
     }
@@ -160,11 +162,18 @@ impl Primaries {
 
     fn run(&mut self, request: &Request, cursor: Option<&mut Cursor>) -> Result<String> {
         let (halves, bytes_max) = ([[true, false, false, true], [false, true, true, false]], self.bytes_max);
+        let room_bytes = self.room_bytes;
         let (snapshot, keys, schema) = (self.index.snapshot(), &self.keys, &self.schema);
         let (bytes, slices) = finish(async {
             let (pace, mut found, mut bytes) = (&mut Pace::default(), Partial::default(), Vec::new());
-            let shares =
-                halves.each_ref().map(|partitions| Share { snapshot, partitions, keys, bytes_max, seed: 1 });
+            let shares = halves.each_ref().map(|partitions| Share {
+                snapshot,
+                partitions,
+                keys,
+                bytes_max,
+                room_bytes,
+                seed: 1,
+            });
             if let Some(mut context) = cursor.as_ref().map_or(Some(Context::default()), |it| it.context()) {
                 for share in &shares[..if request.needs_statistics() { 2 } else { 0 }] {
                     context.add(&share.statistics(request, pace).await?).unwrap();

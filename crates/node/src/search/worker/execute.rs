@@ -5,7 +5,7 @@ use crate::partition::{Blocker, Refusal};
 use crate::search::execute::{
     Search, SearchJob, Status, TIME_SHARE, partitions_of, result_bytes_max, timed_out_waiting,
 };
-use crate::search::wire::{Phase, SearchShare, too_large};
+use crate::search::wire::{Phase, SearchShare};
 use crate::wire::Route;
 use crate::worker::execute::LocalRunner;
 use crate::worker::request::Invocation;
@@ -36,15 +36,15 @@ impl LocalRunner<'_> {
         } else {
             Refusal::Locked(Blocker::Searches)
         };
-        let share = SearchShare::decode(call.args.as_slice());
-        let sent_bytes_max = share.as_ref().and_then(|it| it.result_bytes_max).unwrap_or(u64::MAX);
         if self.queues.searches.get(reply_to).is_none_or(|job| job.search.routes != routes) {
             self.queues.searches.take(reply_to);
+            let share = SearchShare::decode(call.args.as_slice());
             let time_max = self.env.node.config.forward_timeout.mul_f64(TIME_SHARE);
             if share.as_ref().is_some_and(|it| it.index > self.env.routing.map.stores().version()) {
                 return Err(Refusal::NotNow);
-            } else if let Some(index) = share.as_ref().and_then(|it| self.env.shared.indexes.get(it.index))
-                && self.queues.searches.is_full(&index)
+            } else if let Some(share) = &share
+                && let Some(index) = self.env.shared.indexes.get(share.index)
+                && self.queues.searches.is_full(&index, share.has_priority())
             {
                 // When those before it give up waiting for the index, it does too, or it would outlast its `TIMEOUT`.
                 if self.env.now >= *index.giving_up_until.lock() {
@@ -70,7 +70,6 @@ impl LocalRunner<'_> {
         self.queues.searches.get(reply_to).and_then(|job| job.result.as_ref()).ok_or(waits)?;
         let executed = self.executor(meta, reply_to, |executor| executor.end_search(routes))?;
         match self.queues.searches.take(reply_to).and_then(|job| job.result).expect("it was just seen") {
-            Ok(found) if found.len() as u64 > sent_bytes_max => reply.error(&too_large(found.len())),
             Ok(found) => {
                 reply.array(1);
                 reply.bulk_owned(found);
@@ -87,7 +86,7 @@ impl LocalRunner<'_> {
         share: Option<SearchShare<'_>>,
         routes: &[Route],
     ) -> search::Result<Search> {
-        let SearchShare { arguments, phase, index, statistics, caller, .. } = share.ok_or(MALFORMED)?;
+        let SearchShare { arguments, phase, index, room, statistics, caller } = share.ok_or(MALFORMED)?;
         let index = self.env.shared.indexes.get(index).ok_or(DROPPED)?;
         let command = if phase == Phase::KeysToDelete {
             commands::table::lookup(b"ft.dropindex").ok_or(MALFORMED)?
@@ -106,6 +105,7 @@ impl LocalRunner<'_> {
         Ok(Search {
             clock: self.env.node.clock.clone(),
             bytes_max: result_bytes_max(&self.env.memory.usage),
+            room,
             locks: Arc::clone(&self.env.partition_locks),
             routes: routes.to_vec(),
             phase,

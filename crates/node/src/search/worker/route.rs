@@ -10,7 +10,7 @@ use crate::base::argv::Argv;
 use crate::base::{CLUSTER_DOWN, TransactionId};
 use crate::search::cursors::OpenCursor;
 use crate::search::execute::{BEING_BUILT, result_bytes_max};
-use crate::search::wire::{Phase, SearchShare, announced_bytes};
+use crate::search::wire::{Phase, Room, SearchShare, announced_bytes};
 use crate::wire::{Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
@@ -33,8 +33,8 @@ const DELETED_KEYS: &[u8] = b"4096";
 const BUILDING_WAIT_MAX: Duration = Duration::from_secs(60);
 /// JavaScript holds no larger integer exactly.
 const CURSOR_ID_MAX: u64 = (1 << 53) - 1;
-/// The results of the primaries are in memory three times: as they came, as rows, and as the reply.
-const RESULT_COPIES: u64 = 3;
+/// A primary may always send so much. An ordinary page must not need two attempts just when a node has the most searches.
+const ROOM_BYTES_MIN: u64 = 32 * 1024;
 const MALFORMED: &str = "a node has answered a search with something else";
 
 /// How a command begins.
@@ -64,8 +64,7 @@ pub(crate) enum Next {
 pub(crate) struct Origin {
     /// That of its MULTI, which pauses for it.
     pub(crate) transaction: Option<TransactionId>,
-    /// See [`Searching::unreserved_bytes`].
-    pub(crate) unreserved_bytes: Option<u64>,
+    pub(crate) room: Room,
 }
 
 /// `None` if it has to wait. The error is the whole text of the reply.
@@ -167,7 +166,7 @@ fn searching(
         parsed: parsed.map(Arc::new),
         cursor: None,
         transaction: None,
-        unreserved_bytes: origin.unreserved_bytes.filter(|_| definitions::is_upgraded(env)),
+        room: if definitions::is_upgraded(env) { origin.room } else { Room::Any },
         statistics: Partial::default(),
         phase: if needs_statistics { Phase::Statistics } else { Phase::Results },
         has_more_keys: None,
@@ -191,9 +190,12 @@ pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let statistics = &told.map_or_else(Vec::new, |it| search::finish(it.encode(&mut Pace::default())).0);
     let (shares, caller) = (shares_of(env, &partitions)?, request.caller.clone());
     let has_rows = phase == Phase::Results && state.parsed.is_some();
-    let result_bytes_max = state.unreserved_bytes.filter(|_| has_rows).map(|all| all / shares.len() as u64);
-    let argv =
-        SearchShare { arguments: &arguments, phase, index, result_bytes_max, statistics, caller }.encode();
+    let room = match state.room {
+        Room::UpTo(all) if has_rows => Room::UpTo((all / shares.len() as u64).max(ROOM_BYTES_MIN)),
+        Room::UpTo(_) => Room::Any,
+        other => other,
+    };
+    let argv = SearchShare { arguments: &arguments, phase, index, room, statistics, caller }.encode();
     let copies = std::iter::repeat_n(argv, shares.len());
     let share = |(partitions, argv)| Request {
         scope: Scope::Partitions,
@@ -232,8 +234,8 @@ pub(crate) fn answered(
         None if parts.iter().any(|part| part.starts_with(b"-")) => {
             let bytes: u64 =
                 parts.iter().map(|part| announced_bytes(part).unwrap_or(part.len() as u64)).sum();
-            (state.unreserved_bytes, state.deadline) = (None, env.deadline());
-            return Some(Next::Reserve(bytes * RESULT_COPIES));
+            (state.room, state.deadline) = (Room::Reserved, env.deadline());
+            return Some(Next::Reserve(bytes));
         }
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None if state.phase == Phase::Results && state.parsed.is_some() => {

@@ -42,6 +42,12 @@ impl Clients {
         }
     }
 
+    /// Whether it has. That is not known of a connection that is being processed.
+    pub(crate) fn has_reservation(&self, client: ReplyTo) -> bool {
+        !self.is_unreserved(client)
+            && !matches!(client.owner, Owner::Connection(key) if self.get(key).is_none())
+    }
+
     /// Makes the deferred requests of this client wait for room; `reply_bytes` is the reply's size, if known.
     pub(crate) fn note_throttled(
         &mut self,

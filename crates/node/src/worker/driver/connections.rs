@@ -1,12 +1,15 @@
 //! Client connections of a worker: accept, buffers, close, and what other threads do to them.
 
-use crate::base::{Counter, SlabId, Subscriber};
+use crate::base::{Counter, Owner, SlabId, Subscriber};
+use crate::wire::Request;
 use crate::wire::query::SubscriptionChange;
 use crate::worker::Worker;
 use crate::worker::clients::monitor::end_monitoring;
 use crate::worker::connection::Connection;
+use crate::worker::deferred::Deferred;
 use crate::worker::queues::Flush;
 use crate::worker::route::blocking::unblock::forget_blocked;
+use commands::Run;
 use commands::session::{ChannelKind, Session};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -122,7 +125,22 @@ impl Worker {
         let Some(connection) = self.clients.get(conn_id) else { return true };
         // A blocked client that disconnects gets all earlier replies, and any data already popped for it.
         let has_nothing = self.blocking.has_nothing(conn_id) && connection.open_replies() == 1;
-        has_nothing || self.clients.is_in_wait(conn_id) || (!connection.stalled && connection.is_direct())
+        // So does one whose last command is a search that waits for memory: a client that has timed out will ask again.
+        let is_its_search = |it: &Deferred| {
+            it.reply_to.owner == Owner::Connection(conn_id)
+                && it
+                    .message
+                    .as_command()
+                    .and_then(Request::command)
+                    .is_some_and(|it| matches!(it.run, Run::Search(_)))
+        };
+        let awaits_room = connection.flow.awaits_room()
+            && connection.open_replies() == 1
+            && connection.unparsed_bytes() == 0;
+        has_nothing
+            || self.clients.is_in_wait(conn_id)
+            || (!connection.stalled && connection.is_direct())
+            || awaits_room && self.deferred.iter().any(is_its_search)
     }
 
     /// Counts the bytes that the driver has received from and sent to a client.

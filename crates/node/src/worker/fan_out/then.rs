@@ -107,8 +107,8 @@ pub(crate) struct Searching {
     pub(crate) cursor: Option<crate::search::cursors::OpenCursor>,
     /// That of its MULTI, which pauses for it.
     pub(crate) transaction: Option<TransactionId>,
-    /// What the results of all primaries may take; `None` for any size, as once memory is reserved for them.
-    pub(crate) unreserved_bytes: Option<u64>,
+    /// For the results of all primaries together.
+    pub(crate) room: crate::search::wire::Room,
     /// The sum of those of the primaries.
     pub(crate) statistics: search::Partial,
     pub(crate) phase: crate::search::wire::Phase,

@@ -5,6 +5,7 @@ use super::order::writes;
 use super::stores::change_stores;
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::followers::worker::{Feeder, FeederRequest};
+use crate::search::wire::Room;
 use crate::search::worker::MergeJob;
 use crate::search::worker::route::{self as search, Begun, Next, Origin};
 use crate::transaction::worker::scheduling::Hints;
@@ -57,19 +58,18 @@ pub(super) fn attempt_search(
     let paused = operation.and_then(|it| if let Then::Exec(plan) = &it.then { plan.paused } else { None });
     let transaction = paused.and_then(|key| worker.transactions.id_of_paused(key));
     let client = worker.fan_outs.root(call.reply_to);
-    let is_unreserved = match client.owner {
-        // Its reservation has gone with it, and many that have waited for one may have been closed together.
-        Owner::Connection(key) if !worker.clients.is_open(key) && !writes(call.command) => {
+    let is_gone = |key| !worker.clients.is_open(key) || worker.clients.get(key).is_some_and(|it| it.is_gone);
+    let room = match client.owner {
+        Owner::Connection(key) if is_gone(key) && !writes(call.command) => {
             return Some(refuse("ERR the client has disconnected", call.meta, out));
         }
-        // It is being processed, so this is the first attempt.
-        Owner::Connection(key) if worker.clients.get(key).is_none() => true,
-        _ => worker.clients.is_unreserved(client),
+        // A transaction must not wait for memory while it holds locks, and another node's client cannot.
+        Owner::Link(_) => Room::Any,
+        _ if transaction.is_some() || planted("search-without-room") => Room::Any,
+        _ if worker.clients.has_reservation(client) => Room::Reserved,
+        _ => worker.queues.searches.unreserved_room(&worker.env),
     };
-    // A transaction must not wait for memory while it holds locks.
-    let is_limited = is_unreserved && transaction.is_none() && !planted("search-without-room");
-    let unreserved_bytes = is_limited.then(|| worker.queues.searches.unreserved_bytes(&worker.env)).flatten();
-    let origin = Origin { transaction, unreserved_bytes };
+    let origin = Origin { transaction, room };
     match search::begin(&mut worker.env, &mut worker.scripts, call, op, origin, out)? {
         Begun::Merge(job) => {
             merge(worker, job, call.reply_to);
@@ -117,6 +117,9 @@ pub(crate) fn search_answered(
                 && let Some(requests) = search::shares(&worker.env, &state)
             {
                 return ask(worker, state, requests, reply_to);
+            } else if let Owner::Connection(key) = client.owner {
+                // The driver closes it if its client has already stopped sending.
+                worker.clients.flush_now(&mut worker.queues, key);
             }
             false
         }
