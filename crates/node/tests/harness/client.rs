@@ -106,6 +106,12 @@ impl Cluster {
         self.clients[client.0].outgoing.is_empty()
     }
 
+    /// Whether its node has stopped reading from a client.
+    pub(crate) fn is_choked(&self, client: ClientId) -> bool {
+        let client = &self.clients[client.0];
+        self.nodes[client.node].workers[client.worker].is_choked(client.key)
+    }
+
     /// Whether its node wants the connection of a client to be closed.
     pub(crate) fn is_closed(&self, client: ClientId) -> bool {
         let client = &self.clients[client.0];

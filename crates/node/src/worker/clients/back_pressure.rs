@@ -224,7 +224,9 @@ impl Clients {
         }
         let has_enough =
             flow.has_overflow() || (unparsed > env.input_bytes_max && unparsed >= flow.expected_bytes);
-        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
+        // One that has sent nothing more is read, to detect a disconnect.
+        let is_in_line =
+            flow.awaits_room() && unparsed > 0 || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
         is_in_line || (has_enough && (connection.stalled || env.limits.has_budget()))
     }
 

@@ -111,6 +111,8 @@ fn a_search_that_waits_for_memory_ends_with_its_connection() {
     cluster.run(Duration::from_millis(50));
     cluster.net.stall(2, 0, false);
     cluster.until("one result is sent", |cluster| cluster.net.bytes_sent - before > result_bytes);
+    // A driver sees the end of the input only while it reads.
+    assert!(clients.iter().all(|client| !cluster.is_choked(*client)));
     clients.iter().for_each(|client| cluster.close(*client));
     cluster.run(Duration::from_millis(500));
     assert!(cluster.net.bytes_sent - before < 5 * result_bytes, "{}", cluster.net.bytes_sent - before);
