@@ -126,6 +126,10 @@ impl<'a> Rows<'a> {
         Some(match source {
             Source::Key => Cell::of_text(snapshot.key(hit.place)),
             Source::Score if self.has_scores => Cell::Number(hit.score),
+            // No estimate from a rounded vector is exact.
+            Source::Distance(at) if self.query.targets.get(*at).is_some_and(|it| it.point.is_rounded()) => {
+                return None;
+            }
             Source::Distance(at) if *at < self.query.targets.len() => {
                 let estimate = self.share.estimate(&self.query.targets[*at], hit.place);
                 return (estimate.error == 0.0).then(|| Cell::Number(estimate.distance.into()));

@@ -10,7 +10,7 @@ use crate::matcher::Compiler;
 use crate::pace::Pace;
 use crate::query::{Nearest, Target};
 use crate::segment::{Bits, WINDOW_DOCUMENTS, Window};
-use crate::vector::{Estimate, Vectors};
+use crate::vector::{Estimate, Point, Vectors};
 use std::collections::BinaryHeap;
 
 /// So few matches, or this share of all, are measured one by one rather than sought in a graph.
@@ -20,6 +20,13 @@ const SCANNED_SHARE: usize = 16;
 const SPARE_NEIGHBOURS: usize = 4;
 /// About the nanoseconds to find the place of a slot.
 const PLACE_COST: usize = 20;
+
+/// Whether an estimate rounds the vector of the query too.
+#[derive(Clone, Copy)]
+enum Precision {
+    Rough,
+    Close,
+}
 
 impl Share<'_> {
     /// About the nanoseconds for a document, of which few are read.
@@ -37,12 +44,22 @@ impl Share<'_> {
         candidates: Window,
         cost: &mut usize,
     ) -> Window {
-        let (mut found, mut unsure) = (Window::EMPTY, Window::EMPTY);
-        self.estimate_each(target, segment, number, candidates, |document, estimate| match estimate {
-            _ if estimate.most() <= radius => found.insert(document),
-            _ if estimate.least() <= radius => unsure.insert(document),
-            _ => {}
-        });
+        let (mut found, mut unsure) = (Window::EMPTY, candidates);
+        for precision in [Precision::Rough, Precision::Close] {
+            let open = std::mem::take(&mut unsure);
+            self.estimate_each(
+                target,
+                precision,
+                segment,
+                number,
+                open,
+                |document, estimate| match estimate {
+                    _ if estimate.most() <= radius => found.insert(document),
+                    _ if estimate.least() <= radius => unsure.insert(document),
+                    _ => {}
+                },
+            );
+        }
         *cost += candidates.len() * target.point.cost() + unsure.len() * READ_COST;
         let is_within =
             |document| self.distance(target, Place { segment, document }).is_some_and(|it| it <= radius);
@@ -90,16 +107,26 @@ impl Share<'_> {
             let mut next = 0;
             while let Some(number) = documents.next_window(next) {
                 let window = documents.window(number);
-                self.estimate_each(target, segment, number, window, |document, estimate| {
-                    let estimate = Estimate { error: estimate.error * error_share, ..estimate };
-                    if estimate.least() <= bar {
-                        all.push((estimate.least(), Hit { place: Place { segment, document }, score: 0.0 }));
-                        bounds.push(Cell::Number(estimate.most()));
-                        if bounds.len() > nearest.count + SPARE_NEIGHBOURS {
-                            bar = bounds.pop().and_then(|it| it.number()).unwrap_or(bar);
+                self.estimate_each(
+                    target,
+                    Precision::Rough,
+                    segment,
+                    number,
+                    window,
+                    |document, estimate| {
+                        let estimate = Estimate { error: estimate.error * error_share, ..estimate };
+                        if estimate.least() <= bar {
+                            all.push((
+                                estimate.least(),
+                                Hit { place: Place { segment, document }, score: 0.0 },
+                            ));
+                            bounds.push(Cell::Number(estimate.most()));
+                            if bounds.len() > nearest.count + SPARE_NEIGHBOURS {
+                                bar = bounds.pop().and_then(|it| it.number()).unwrap_or(bar);
+                            }
                         }
-                    }
-                });
+                    },
+                );
                 pace.spend(window.len() * target.point.cost()).await;
                 next = number + 1;
             }
@@ -112,9 +139,16 @@ impl Share<'_> {
 
     pub(super) fn estimate(&self, target: &Target, Place { segment, document }: Place) -> Estimate {
         let mut found = Estimate::UNKNOWN;
-        self.estimate_each(target, segment, document / WINDOW_DOCUMENTS, Window::only(document), |_, it| {
-            found = it;
-        });
+        self.estimate_each(
+            target,
+            Precision::Rough,
+            segment,
+            document / WINDOW_DOCUMENTS,
+            Window::only(document),
+            |_, it| {
+                found = it;
+            },
+        );
         found
     }
 
@@ -159,6 +193,7 @@ impl Share<'_> {
     fn estimate_each(
         &self,
         target: &Target,
+        precision: Precision,
         at: u32,
         number: u32,
         documents: Window,
@@ -166,14 +201,18 @@ impl Share<'_> {
     ) {
         let segment = &self.snapshot.live(at).segment;
         let documents = documents & segment.field(target.field).present.window(number);
-        if self.snapshot.overlay.as_ref().is_some_and(|it| it.0 == at) {
+        if documents.is_empty() || self.snapshot.overlay.as_ref().is_some_and(|it| it.0 == at) {
             return documents.documents(number).for_each(|document| visit(document, Estimate::UNKNOWN));
         }
         let keys = documents.documents(number).map(|document| {
             let record = &segment.records[document as usize];
             (document, record.slot, record.digest)
         });
-        self.snapshot.vectors(target.field).read().estimate_each(keys, &target.point, visit);
+        let estimate = |point: &Point| match precision {
+            Precision::Rough => point.estimate(&target.point),
+            Precision::Close => point.closer_estimate(&target.point, &target.vector),
+        };
+        self.snapshot.vectors(target.field).read().estimate_each(keys, estimate, visit);
     }
 
     /// The exact one.

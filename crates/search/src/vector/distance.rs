@@ -22,7 +22,15 @@ pub(super) fn squared_distance(a: &[f32], b: &[f32]) -> f32 {
     )
 }
 
+pub(super) fn dot_of_mixed(a: &[i8], b: &[f32]) -> f32 {
+    widest(
+        #[inline(always)]
+        || sum(a, b, |a, b| f32::from(a) * b),
+    )
+}
+
 /// No component is -128.
+#[inline]
 pub(super) fn dot_of_bytes(a: &[i8], b: &[i8]) -> i32 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("avx2") {
@@ -56,7 +64,7 @@ fn dot_of_bytes_with_avx2(a: &[i8], b: &[i8]) -> i32 {
 }
 
 #[inline(always)]
-fn sum(a: &[f32], b: &[f32], term: impl Fn(f32, f32) -> f32) -> f32 {
+fn sum<A: Copy>(a: &[A], b: &[f32], term: impl Fn(A, f32) -> f32) -> f32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [0.0; LANES];
     for (a, b) in a.iter().zip(b) {
@@ -95,6 +103,7 @@ mod tests {
             let [x, y] = [&a, &b].map(|it| it.iter().copied().map(f32::from).collect::<Vec<_>>());
             let expected = portable_dot_of_bytes(&a, &b);
             assert_eq!((dot_of_bytes(&a, &b), dot(&x, &y)), (expected, expected as f32));
+            assert_eq!(dot_of_mixed(&a, &y), expected as f32);
             assert_eq!(squared_distance(&x, &y), dot(&x, &x) + dot(&y, &y) - 2.0 * dot(&x, &y));
         }
     }

@@ -11,6 +11,9 @@ pub(crate) const EF_MAX: usize = 4_096;
 /// The least width of a walk into a range. Under inner product, the graph is linked by another distance than the walk's.
 const RANGE_EF: usize = 16;
 const INNER_PRODUCT_RANGE_EF: usize = 40;
+/// See [`VectorField::range_slack`]. With fewer dimensions, distances cost little and differ too much for that.
+const RANGE_SLACK: f32 = 1.6;
+const SLACK_DIMENSIONS_MIN: usize = 128;
 /// A smaller cosine distance is computed from the difference, so that rounding does not part a vector from itself.
 const NEAR_COSINE: f32 = 1e-4;
 
@@ -111,6 +114,13 @@ impl VectorField {
         } else {
             RANGE_EF
         })
+    }
+
+    /// How much farther than the nearest vector that walk looks, unless the index asks for a wider one. An inner product
+    /// is no length, so a multiple of it means nothing.
+    pub(super) fn range_slack(&self) -> Option<f32> {
+        let applies = self.metric != Metric::InnerProduct && self.dimensions >= SLACK_DIMENSIONS_MIN;
+        (applies && self.ef_runtime <= RANGE_EF).then_some(RANGE_SLACK)
     }
 
     pub(crate) fn type_name(&self) -> &'static str {

@@ -7,9 +7,11 @@
 //! Copies of one vector are linked as if they lay on a line, in the order of their ids. Otherwise all would link to the
 //! same few, and most could not be reached.
 
+mod links;
 #[cfg(test)]
 mod tests;
 
+use self::links::Links;
 use super::field::VectorField;
 use super::point::{PREFETCHED_AHEAD, Point};
 use roaring::RoaringBitmap;
@@ -50,8 +52,8 @@ impl Near {
 
 struct Node {
     point: Point,
-    /// By level; none until it is linked.
-    links: Box<[Vec<u32>]>,
+    /// It has no level until it is linked.
+    links: Links,
 }
 
 pub(super) struct Graph {
@@ -66,7 +68,7 @@ pub(super) struct Graph {
 }
 
 /// A vector, and its neighbours by level.
-pub(super) struct Links(u32, Vec<Vec<u32>>);
+pub(super) struct Neighbours(u32, Vec<Vec<u32>>);
 
 /// How far the vector with an id is.
 trait Distance: Fn(u32, &Point) -> f32 {}
@@ -87,6 +89,8 @@ struct Goal<'a, D> {
     /// It finds so many that it `accepts`, and all within the radius.
     ef: usize,
     radius: f32,
+    /// Beyond the radius, it leaves out the nodes that are so many times as far as the nearest one.
+    slack: Option<f32>,
     accepts: &'a dyn Fn(u32) -> bool,
 }
 
@@ -115,13 +119,12 @@ impl Graph {
 
     /// Sets a vector, and returns its memory. An unchanged one keeps its links.
     pub(super) fn set(&mut self, id: u32, point: Point) -> usize {
-        let link_bytes = 2 * size_of::<Vec<u32>>() + self.links_max(0) * size_of::<u32>();
-        let bytes =
-            size_of::<Node>() + point.memory_bytes() + if self.field.has_graph { link_bytes } else { 0 };
+        let link_bytes = if self.field.has_graph { Links::memory_bytes(self.field.links) } else { 0 };
+        let bytes = size_of::<Node>() + point.memory_bytes() + link_bytes;
         self.nodes.resize_with(self.nodes.len().max(id as usize + 1), || None);
         if self.nodes[id as usize].as_ref().is_none_or(|node| node.point != point) {
             self.remove(id);
-            self.nodes[id as usize] = Some(Node { point, links: Box::default() });
+            self.nodes[id as usize] = Some(Node { point, links: Links::default() });
             self.unlinked.extend(self.field.has_graph.then_some(id));
         }
         bytes
@@ -130,16 +133,21 @@ impl Graph {
     /// Returns about the nanoseconds that it took.
     pub(super) fn remove(&mut self, id: u32) -> usize {
         let Some(Node { links, point }) = self.nodes[id as usize].take() else { return 0 };
-        let cost = links.first().map_or(0, |links| links.len().pow(2) * point.cost());
+        let (m, mut cost) = (self.field.links, 0);
         self.unlinked.remove(id);
-        for (level, mut neighbours) in links.into_iter().enumerate() {
+        for level in (0..).take_while(|level| links.has_level(*level, m)) {
             self.by_level.remove(&(level as u8, id));
+            let mut neighbours = links.get(level, m).to_vec();
+            cost += neighbours.len().pow(2) * point.cost();
             neighbours.retain(|other| self.at(*other, level).is_some());
-            neighbours.iter().for_each(|other| self.links_mut(*other, level).retain(|link| *link != id));
+            for &other in &neighbours {
+                let kept =
+                    Vec::from_iter(self.links(other, level).iter().copied().filter(|link| *link != id));
+                self.set_links(other, level, &kept);
+            }
             for &one in &neighbours {
-                let node = self.node(one);
-                let strangers =
-                    neighbours.iter().filter(|other| **other != one && !node.links[level].contains(other));
+                let own = self.links(one, level);
+                let strangers = neighbours.iter().filter(|other| **other != one && !own.contains(other));
                 if let Some(nearest) = strangers.map(|other| self.near(one, *other)).min() {
                     self.add_link(one, nearest.id(), level);
                     self.add_link(nearest.id(), one, level);
@@ -150,11 +158,17 @@ impl Graph {
     }
 
     /// Finds the neighbours of a vector that waits for them.
-    pub(super) fn next_links(&self) -> Option<Links> {
+    pub(super) fn next_links(&self) -> Option<Neighbours> {
         let id = self.unlinked.min()?;
         let top = (u64::MAX / mix64(self.insertions + 1).max(1)).ilog(self.field.links as u64) as usize;
         let (point, ef) = (self.point(id), self.field.ef_construction.max(self.field.links));
-        let goal = Goal { distance: link_distance(id, point), ef, radius: f32::MIN, accepts: &|_| true };
+        let goal = Goal {
+            distance: link_distance(id, point),
+            ef,
+            radius: f32::MIN,
+            slack: None,
+            accepts: &|_| true,
+        };
         let mut entry = self.descend(&goal.distance, top);
         let mut links = vec![Vec::new(); top + 1];
         for level in (0..=top).rev() {
@@ -164,18 +178,19 @@ impl Graph {
                 entry = found.first().copied();
             }
         }
-        Some(Links(id, links))
+        Some(Neighbours(id, links))
     }
 
     /// Nothing may have changed since [`Graph::next_links`].
-    pub(super) fn link(&mut self, Links(id, links): Links) {
+    pub(super) fn link(&mut self, Neighbours(id, links): Neighbours) {
         self.unlinked.remove(id);
         self.insertions += 1;
         self.by_level.insert((links.len() as u8 - 1, id));
-        let back: Vec<_> =
-            (0..).zip(&links).flat_map(|(level, all)| all.iter().map(move |other| (*other, level))).collect();
-        self.nodes[id as usize].as_mut().expect("it waited for its links").links = links.into();
-        back.into_iter().for_each(|(other, level)| self.add_link(other, id, level));
+        self.nodes[id as usize].as_mut().expect("it waited for its links").links =
+            Links::new(&links, self.field.links);
+        for (level, all) in links.into_iter().enumerate() {
+            all.into_iter().for_each(|other| self.add_link(other, id, level));
+        }
     }
 
     /// About the `ef` nearest linked vectors that it `accepts`, or else all within a radius. `None` if it has given up.
@@ -187,7 +202,8 @@ impl Graph {
         accepts: &dyn Fn(u32) -> bool,
     ) -> Option<Vec<u32>> {
         let distance = |_, other: &Point| point.rough_distance(other);
-        let goal = Goal { distance, ef, radius: radius.unwrap_or(f32::MIN), accepts };
+        let slack = radius.and(self.field.range_slack());
+        let goal = Goal { distance, ef, radius: radius.unwrap_or(f32::MIN), slack, accepts };
         let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0)?, 0);
         let is_within = |it: &Near| radius.is_none_or(|radius| it.distance() <= radius);
         has_ended.then(|| found.into_iter().take_while(is_within).map(Near::id).collect())
@@ -219,51 +235,64 @@ impl Graph {
         let (mut fresh, mut measured) = (vec![0; self.links_max(level)], 0);
         let room = ef.min(MEASURED_MAX) + fresh.len();
         let (mut open, mut found) = (BinaryHeap::with_capacity(2 * room), BinaryHeap::with_capacity(room));
+        // With the slack, this falls as nearer nodes are found.
+        let bound_by = |near: Near| {
+            edge.max(Near::new(goal.slack.map_or(f32::INFINITY, |it| it * near.distance()), u32::MAX))
+        };
+        let mut bound = bound_by(from);
+        // They are kept apart: if copies filled the width of the walk, it could not get past them to nearer nodes.
+        let mut copies = BinaryHeap::new();
         open.push(Reverse(from));
         found.extend(accepts(from.id()).then_some(from));
         let is_near = |found: &BinaryHeap<Near>, near: &Near| {
             found.len() < ef || found.peek().is_some_and(|last| *near <= edge.max(*last))
         };
         while let Some(Reverse(next)) =
-            open.pop().filter(|it| is_near(&found, &it.0) && measured < MEASURED_MAX)
+            open.pop().filter(|it| it.0 <= bound && is_near(&found, &it.0) && measured < MEASURED_MAX)
         {
             // Without a branch, which no processor could predict.
             let mut len = 0;
-            for &id in &self.node(next.id()).links[level] {
+            for &id in self.links(next.id(), level) {
                 fresh[len] = id;
                 len += usize::from(is_new(id));
             }
             measured += len;
             for (near, node) in self.measured(distance, &fresh[..len], level) {
-                if is_near(&found, &near) {
-                    prefetch_address(node.links.as_ptr().cast::<u8>());
+                if near > bound || !is_near(&found, &near) {
+                    continue;
+                }
+                let kept = if near.distance() == next.distance() { &mut copies } else { &mut found };
+                if is_near(kept, &near) {
+                    bound = bound.min(bound_by(near));
+                    node.links.prefetch();
                     open.push(Reverse(near));
                     if accepts(near.id()) {
-                        found.push(near);
+                        kept.push(near);
                     }
-                    if found.len() > ef && found.peek().is_some_and(|last| *last > edge) {
-                        found.pop();
+                    if kept.len() > ef && kept.peek().is_some_and(|last| *last > edge) {
+                        kept.pop();
                     }
                 }
             }
         }
+        found.append(&mut copies);
         (found.into_sorted_vec(), measured < MEASURED_MAX)
     }
 
     fn add_link(&mut self, from: u32, to: u32, level: usize) {
-        let (node, most) = (self.node(from), self.links_max(level));
-        if node.links[level].contains(&to) {
+        let (own, most) = (self.links(from, level), self.links_max(level));
+        if own.contains(&to) {
             return;
-        } else if node.links[level].len() < most {
-            return self.links_mut(from, level).push(to);
+        } else if own.len() < most {
+            return self.set_links(from, level, &[own, &[to]].concat());
         }
         let mut all: Vec<Near> = self
-            .measured_links(&link_distance(from, &node.point), from, level)
+            .measured_links(&link_distance(from, self.point(from)), from, level)
             .chain([self.near(from, to)])
             .collect();
         all.sort_unstable();
         // With room for the next few.
-        *self.links_mut(from, level) = self.diverse(&all, level, most - most / 8);
+        self.set_links(from, level, &self.diverse(&all, level, most - most / 8));
     }
 
     /// The nearest of these sorted ones that lie in different directions.
@@ -283,7 +312,7 @@ impl Graph {
     }
 
     fn measured_links(&self, distance: &impl Distance, of: u32, level: usize) -> impl Iterator<Item = Near> {
-        self.measured(distance, &self.node(of).links[level], level).map(|(near, _)| near)
+        self.measured(distance, self.links(of, level), level).map(|(near, _)| near)
     }
 
     /// The nodes that these links lead to. Each look-up is a pass of its own, so that its cache misses overlap.
@@ -295,17 +324,21 @@ impl Graph {
         level: usize,
     ) -> impl Iterator<Item = (Near, &'a Node)> {
         ids.iter().for_each(|id| self.prefetch_node(*id));
-        let nodes = ids.iter().filter_map(move |id| Some((*id, self.at(*id, level)?)));
-        let mut ahead = nodes.clone();
-        ahead.by_ref().take(PREFETCHED_AHEAD).for_each(|(_, node)| node.point.prefetch());
-        nodes.map(move |(id, node)| {
-            ahead.next().into_iter().for_each(|(_, node)| node.point.prefetch());
-            (Near::new(distance(id, &node.point), id), node)
+        let prefetch = move |at: usize| {
+            if let Some(Some(node)) = ids.get(at).and_then(|id| self.nodes.get(*id as usize)) {
+                node.point.prefetch();
+            }
+        };
+        (0..PREFETCHED_AHEAD).for_each(prefetch);
+        ids.iter().enumerate().filter_map(move |(at, &id)| {
+            prefetch(at + PREFETCHED_AHEAD);
+            let node = self.at(id, level)?;
+            Some((Near::new(distance(id, &node.point), id), node))
         })
     }
 
     fn links_max(&self, level: usize) -> usize {
-        if level == 0 { 2 * self.field.links } else { self.field.links }
+        Links::places(level, self.field.links).len()
     }
 
     fn near(&self, from: u32, id: u32) -> Near {
@@ -315,7 +348,7 @@ impl Graph {
     /// The node that a link leads to, if any.
     #[inline]
     fn at(&self, id: u32, level: usize) -> Option<&Node> {
-        self.nodes.get(id as usize)?.as_ref().filter(|node| level < node.links.len())
+        self.nodes.get(id as usize)?.as_ref().filter(|node| node.links.has_level(level, self.field.links))
     }
 
     #[inline]
@@ -323,7 +356,16 @@ impl Graph {
         self.nodes[id as usize].as_ref().expect("links are followed with `at`")
     }
 
-    fn links_mut(&mut self, id: u32, level: usize) -> &mut Vec<u32> {
-        &mut self.nodes[id as usize].as_mut().expect("links are followed with `at`").links[level]
+    #[inline]
+    fn links(&self, id: u32, level: usize) -> &[u32] {
+        self.node(id).links.get(level, self.field.links)
+    }
+
+    fn set_links(&mut self, id: u32, level: usize, ids: &[u32]) {
+        self.nodes[id as usize].as_mut().expect("links are followed with `at`").links.set(
+            level,
+            self.field.links,
+            ids,
+        );
     }
 }

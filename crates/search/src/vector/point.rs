@@ -1,6 +1,6 @@
 //! A vector as an index has it. A long one has one byte for each dimension, and only its key has it exactly.
 
-use super::distance::{dot, dot_of_bytes, squared_distance};
+use super::distance::{dot, dot_of_bytes, dot_of_mixed, squared_distance};
 use super::field::{Metric, Vector, VectorField};
 use stdx::allocator::class_bytes;
 use stdx::prefetch::prefetch_address;
@@ -20,8 +20,8 @@ pub(super) const PREFETCHED_AHEAD: usize = 5;
 
 #[derive(Clone, PartialEq, Debug)]
 enum Components {
-    Floats(Box<[f32]>),
-    /// Each is to be multiplied by the scale.
+    Floats(Box<[f32]>, Metric),
+    /// Each is to be multiplied by the scale. Their distance follows from their product.
     Bytes(Box<[i8]>, f32),
 }
 
@@ -31,7 +31,6 @@ pub(crate) struct Point {
     /// Of these components, and of their difference from the exact vector.
     length: f32,
     error: f32,
-    metric: Metric,
 }
 
 /// The exact distance is off by at most the error.
@@ -61,7 +60,7 @@ impl Point {
             let length = dot(exact, exact).sqrt();
             let error =
                 if vector.double.is_empty() { 0.0 } else { (length * f32::EPSILON).max(f32::MIN_POSITIVE) };
-            return Point { components: Components::Floats(exact.into()), length, error, metric };
+            return Point { components: Components::Floats(exact.into(), metric), length, error };
         }
         // Unlike comparisons and casts of floats, these forms are vectorised.
         let scale = f32::from_bits(exact.iter().fold(0, |most, it| it.abs().to_bits().max(most)))
@@ -71,13 +70,13 @@ impl Point {
         let rounded: Vec<f32> = bytes.iter().map(|it| f32::from(*it) * scale).collect();
         let error = squared_distance(exact, &rounded).sqrt().max(f32::MIN_POSITIVE);
         let length = (dot_of_bytes(&bytes, &bytes) as f32).sqrt() * scale;
-        Point { components: Components::Bytes(bytes, scale), length, error, metric }
+        Point { components: Components::Bytes(bytes, scale), length, error }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn rough_distance(&self, other: &Point) -> f32 {
         match (&self.components, &other.components) {
-            (Components::Floats(a), Components::Floats(b)) => self.metric.distance(a, b),
+            (Components::Floats(a, metric), Components::Floats(b, _)) => metric.distance(a, b),
             _ => 1.0 - self.product(other),
         }
     }
@@ -86,7 +85,7 @@ impl Point {
     /// only the longest vectors would get links, and no walk would reach the others once those are removed.
     #[inline]
     pub(super) fn link_distance(&self, other: &Point) -> f32 {
-        if let (Components::Floats(a), Components::Floats(b)) = (&self.components, &other.components) {
+        if let (Components::Floats(a, _), Components::Floats(b, _)) = (&self.components, &other.components) {
             return squared_distance(a, b);
         }
         let squares = (self.length.powi(2) + other.length.powi(2)) / 2.0;
@@ -95,7 +94,7 @@ impl Point {
     }
 
     /// Of rounded vectors.
-    #[inline]
+    #[inline(always)]
     fn product(&self, other: &Point) -> f32 {
         let (Components::Bytes(a, a_scale), Components::Bytes(b, b_scale)) =
             (&self.components, &other.components)
@@ -107,16 +106,25 @@ impl Point {
 
     /// The error follows from the inequalities of the triangle, and of Cauchy and Schwarz.
     #[inline]
-    pub(super) fn estimate(&self, other: &Point) -> Estimate {
+    pub(crate) fn estimate(&self, other: &Point) -> Estimate {
         let (distance, errors) = (self.rough_distance(other), self.error + other.error);
         let error = if errors == 0.0 {
             0.0
-        } else if self.metric == Metric::L2 {
+        } else if matches!(self.components, Components::Floats(_, Metric::L2)) {
             (2.0 * distance.sqrt() + errors) * errors + distance * ROUNDING_MAX + f32::MIN_POSITIVE
         } else {
             let rounding = (1.0 + self.length * other.length) * ROUNDING_MAX;
             self.error * (other.length + other.error) + other.error * self.length + rounding
         };
+        if (distance + error).is_finite() { Estimate { distance, error } } else { Estimate::UNKNOWN }
+    }
+
+    /// Slower, and with about half the error: it takes the exact vector of the other point.
+    pub(crate) fn closer_estimate(&self, other: &Point, exact: &Vector) -> Estimate {
+        let Components::Bytes(bytes, scale) = &self.components else { return self.estimate(other) };
+        let (distance, length) =
+            (1.0 - dot_of_mixed(bytes, &exact.single) * scale, other.length + other.error);
+        let error = self.error * length + (1.0 + self.length * length) * ROUNDING_MAX;
         if (distance + error).is_finite() { Estimate { distance, error } } else { Estimate::UNKNOWN }
     }
 
@@ -131,6 +139,10 @@ impl Point {
         }
     }
 
+    pub(crate) fn is_rounded(&self) -> bool {
+        self.error > 0.0
+    }
+
     /// About the nanoseconds of a distance.
     pub(crate) fn cost(&self) -> usize {
         30 + self.bytes().1 / 10
@@ -139,9 +151,10 @@ impl Point {
     #[inline]
     pub(super) fn prefetch(&self) {
         let (start, len) = self.bytes();
-        (0..len.min(PREFETCHED_BYTES_MAX))
-            .step_by(LINE_BYTES)
-            .for_each(|at| prefetch_address(start.wrapping_add(at)));
+        // A fixed number, so that the loop is unrolled.
+        for line in 0..PREFETCHED_BYTES_MAX / LINE_BYTES {
+            prefetch_address(start.wrapping_add((line * LINE_BYTES).min(len - 1)));
+        }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -151,7 +164,7 @@ impl Point {
     #[inline]
     fn bytes(&self) -> (*const u8, usize) {
         match &self.components {
-            Components::Floats(floats) => (floats.as_ptr().cast(), size_of_val(&**floats)),
+            Components::Floats(floats, _) => (floats.as_ptr().cast(), size_of_val(&**floats)),
             Components::Bytes(bytes, _) => (bytes.as_ptr().cast(), bytes.len()),
         }
     }
@@ -174,12 +187,14 @@ mod tests {
             let vectors = [0.0, 0.49, 0.490_000_001, -0.51, 1.49, 63.49, 127.0, -127.0, 1e18, 3e38, -3e38]
                 .map(|rest| field.prepared([vec![127.0], vec![rest; 255]].concat()).unwrap());
             for (a, b) in vectors.iter().flat_map(|a| vectors.iter().map(move |b| (a, b))) {
-                let (exact, estimate) =
-                    (field.distance(a, b), Point::new(a, &field).estimate(&Point::new(b, &field)));
-                assert!(
-                    exact.is_finite() && (estimate.least()..=estimate.most()).contains(&exact),
-                    "{kind} {metric}: {exact}, {estimate:?}"
-                );
+                let (exact, own, other) =
+                    (field.distance(a, b), Point::new(a, &field), Point::new(b, &field));
+                for estimate in [own.estimate(&other), own.closer_estimate(&other, b)] {
+                    assert!(
+                        exact.is_finite() && (estimate.least()..=estimate.most()).contains(&exact),
+                        "{kind} {metric}: {exact}, {estimate:?}"
+                    );
+                }
             }
         }
     }

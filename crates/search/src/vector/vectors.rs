@@ -75,7 +75,7 @@ impl Vectors {
     pub(crate) fn estimate_each(
         &self,
         documents: impl Iterator<Item = (u32, u32, u64)>,
-        point: &Point,
+        estimate: impl Fn(&Point) -> Estimate,
         mut visit: impl FnMut(u32, Estimate),
     ) {
         // Each look-up is a pass of its own, so that its cache misses overlap.
@@ -91,7 +91,7 @@ impl Vectors {
             ahead.next().into_iter().for_each(Point::prefetch);
             let mut nearest: Option<Estimate> = None;
             while let Some(owner) = self.owners.get(id as usize).filter(|it| it.digest == digest) {
-                let own = self.graph.point(id).estimate(point);
+                let own = estimate(self.graph.point(id));
                 nearest = Some(nearest.map_or(own, |other| Estimate {
                     distance: own.distance.min(other.distance),
                     error: own.error.max(other.error),
