@@ -20,6 +20,8 @@ const ROUNDING: f32 = 1e-5;
 /// The default of RedisVL's semantic cache.
 const RADIUS: f32 = 0.1;
 const RANGE_QUERIES: usize = 5_000;
+/// The servers take turns, so that a slow stretch of the machine affects both.
+const RANGE_TURNS: u32 = 5;
 const RANGE_PIPELINE: usize = 16;
 const MISSING: &str = "there are no embeddings in ../shared/vectors";
 
@@ -210,8 +212,11 @@ fn ranges(
 ) -> Result<()> {
     let (released, mut client) = start(&context.root.join(RELEASED), data)?;
     for (name, pipeline) in [("one at a time", 1), ("in pipelines", RANGE_PIPELINE)] {
-        let own = data.range_cost(ours.0, ours.1, pipeline)?;
-        let theirs = data.range_cost(&released, &mut client, pipeline)?;
+        let (mut own, mut theirs) = (0.0, 0.0);
+        for _ in 0..RANGE_TURNS {
+            own += data.range_cost(ours.0, ours.1, pipeline)? / f64::from(RANGE_TURNS);
+            theirs += data.range_cost(&released, &mut client, pipeline)? / f64::from(RANGE_TURNS);
+        }
         report.note(format!("ranges {name}: {own:.0} us; the last release {theirs:.0} us"));
         report.at_least(&format!("speed of ranges {name}, of the last release's"), theirs / own, 5.0, "x");
     }
