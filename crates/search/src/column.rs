@@ -56,7 +56,9 @@ impl Column {
     /// The first ones of every row.
     pub(crate) fn leading(query: &Query) -> Vec<Column> {
         let distance = query.nearest.map_or(Source::Nothing, |_| Source::Distance(query.targets.len() - 1));
-        [Source::Key, distance, Source::Nothing].map(Column::hidden).into()
+        let mut columns = Vec::with_capacity(2 * (RANK + 1));
+        columns.extend([Source::Key, distance, Source::Nothing].map(Column::hidden));
+        columns
     }
 
     /// The distances that the query gives a name.

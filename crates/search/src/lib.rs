@@ -37,7 +37,7 @@ pub use document::{Document, Extracted, Scalar};
 pub use index::{Index, Snapshot};
 pub use info::{Counts, reply_info};
 pub use pace::{Job, Pace, advance, finish};
-pub use partial::{Partial, announced_bytes, too_large};
+pub use partial::{Partial, SMALL_RESULT_BYTES, announced_bytes, too_large};
 pub use reply::{Merge, keys_found, reply_explained};
 pub use request::Request;
 pub use schema::Schema;

@@ -3,6 +3,8 @@
 use crate::cell::{Cell, Row};
 use crate::pace::Pace;
 
+/// The buffer of a result begins with this size, which saves a small one its reallocations.
+pub const SMALL_RESULT_BYTES: usize = 512;
 /// Lists nest no deeper in any result.
 const DEPTH_MAX: usize = 8;
 const NUMBER: u8 = 0;
@@ -24,7 +26,8 @@ pub struct Partial {
 impl Partial {
     /// Its form between nodes.
     pub async fn encode(self, pace: &mut Pace) -> Vec<u8> {
-        let (mut out, sums) = (Vec::new(), self.sums.into_iter().map(Cell::Number).collect());
+        let (mut out, sums) =
+            (Vec::with_capacity(SMALL_RESULT_BYTES), self.sums.into_iter().map(Cell::Number).collect());
         for row in std::iter::once(sums).chain(self.rows) {
             write_head(&mut out, LIST, row.len() as u64);
             let mut open = vec![row.iter()];

@@ -34,7 +34,8 @@ pub(crate) fn take_until(rest: &mut &str, ends: &[char]) -> String {
 }
 
 fn take_while(rest: &mut &str, belongs: impl Fn(char) -> bool) -> String {
-    let (mut word, mut characters) = (String::new(), rest.chars());
+    let (plain, tail) = rest.split_at(rest.find(|it| it == '\\' || !belongs(it)).unwrap_or(rest.len()));
+    let (mut word, mut characters) = (plain.to_owned(), tail.chars());
     loop {
         *rest = characters.as_str();
         match characters.next() {

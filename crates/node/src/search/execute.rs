@@ -261,13 +261,13 @@ impl Executor<'_> {
         routes: &[Route],
     ) -> Result<Vec<(PartitionId, TransactionId)>, Refusal> {
         let mut prepared = Vec::new();
-        self.each_served(routes, |id, state| {
+        self.each_served(routes, |route, state| {
             let open = state
                 .branches
                 .open
                 .iter()
                 .filter(|it| it.is_prepared && !stdx::planted("search-past-prepared-writes"));
-            prepared.extend(open.map(|branch| (id, branch.id)));
+            prepared.extend(open.map(|branch| (route.partition, branch.id)));
         })?;
         Ok(prepared)
     }
@@ -275,9 +275,7 @@ impl Executor<'_> {
     /// Checks that again, and has the reply wait for the commit of all that the search may have seen.
     pub(crate) fn end_search(&mut self, routes: &[Route]) -> Result<Executed, Refusal> {
         let (db, mut unsettled) = (self.db, Vec::new());
-        self.each_served(routes, |id, _| {
-            unsettled.extend(routes.iter().find(|route| route.partition == id));
-        })?;
+        self.each_served(routes, |route, _| unsettled.push(route))?;
         let mut locked = self.lock(&unsettled)?;
         let mut states = locked.states(&unsettled);
         self.admit(&unsettled, &states)?;
@@ -290,15 +288,25 @@ impl Executor<'_> {
     fn each_served(
         &self,
         routes: &[Route],
-        mut visit: impl FnMut(PartitionId, &crate::partition::State),
+        mut visit: impl FnMut(Route, &crate::partition::State),
     ) -> Result<(), Refusal> {
         let mut guard = crate::partition::CachedGuard::default();
-        for route in routes {
+        // Under a single lock, the leading ones that need no closer look are passed in a tight loop.
+        let passed = guard.all(self.partition_locks).map_or(0, |all| {
+            let state = |route: &Route| all.get(usize::from(route.partition.0));
+            routes
+                .iter()
+                .take_while(|it| {
+                    state(it).is_some_and(|state| state.is_open_to_reads(Some(it.primary_epoch)))
+                })
+                .count()
+        });
+        for route in &routes[passed..] {
             let state = guard.switch_to(self.partition_locks, route.partition).ok_or(Refusal::Behind)?;
             if !state.is_open_to_reads(Some(route.primary_epoch)) {
                 state.check_primary(route.primary_epoch)?;
                 crate::partition::serving::check_available(state.is_handing_over, true)?;
-                visit(route.partition, state);
+                visit(*route, state);
             }
         }
         crate::partition::serving::check_available(false, self.shared.node.may_serve(self.now))

@@ -21,6 +21,17 @@ pub(crate) enum Destination {
     Split,
 }
 
+/// A list of so many partitions is compared with the whole shares of the primaries before it is looked up one by one.
+const WHOLE_SHARE_LEN_MIN: usize = 8;
+
+/// All partitions of one primary.
+#[derive(Debug)]
+pub(crate) struct WholeShare {
+    primary: NodeId,
+    pub(crate) partitions: Vec<PartitionId>,
+    pub(crate) routes: Vec<Route>,
+}
+
 /// One version of the map, made quick to look up.
 #[derive(Debug)]
 pub(crate) struct Routing {
@@ -33,6 +44,7 @@ pub(crate) struct Routing {
     pub(crate) held: Vec<PartitionId>,
     unheld: Vec<PartitionId>,
     awaited: OnceLock<Vec<PartitionId>>,
+    whole_shares: OnceLock<Option<Vec<WholeShare>>>,
     /// Replicas and learners of the partitions that this node is primary of.
     pub(crate) followers: BTreeSet<NodeId>,
     /// Some member is down.
@@ -93,6 +105,7 @@ impl Routing {
             site,
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
             awaited: OnceLock::new(),
+            whole_shares: OnceLock::new(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             has_absent: map.members.values().any(|member| !member.is_alive()) || map.has_full_disks(),
@@ -188,10 +201,50 @@ impl Routing {
         self.followed.get(usize::from(partition.0)).copied().flatten()
     }
 
+    /// Partitions by their primaries, in their order; `None` if one has none.
+    pub(crate) fn shares_of(&self, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
+        let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
+        for &partition in partitions {
+            let primary = self.primary(partition)?;
+            let at = shares.iter().position(|(node, _)| *node == primary).unwrap_or_else(|| {
+                shares.push((primary, Vec::with_capacity(partitions.len() / (shares.len() + 1))));
+                shares.len() - 1
+            });
+            shares[at].1.push(partition);
+        }
+        shares.sort_unstable_by_key(|(node, _)| *node);
+        Some(shares.into_iter().map(|(_, share)| share).collect())
+    }
+
+    /// The same for all partitions, as every search needs them.
+    pub(crate) fn whole_shares(&self) -> Option<&[WholeShare]> {
+        let share = |partitions: Vec<PartitionId>| {
+            let routes = partitions.iter().map(|id| self.route(*id)).collect();
+            Some(WholeShare { primary: self.primary(partitions[0])?, partitions, routes })
+        };
+        self.whole_shares
+            .get_or_init(|| self.shares_of(&self.all())?.into_iter().map(share).collect())
+            .as_deref()
+    }
+
+    /// The one that has just these partitions, unless they are few.
+    #[inline]
+    pub(crate) fn whole_share(&self, partitions: &[PartitionId]) -> Option<&WholeShare> {
+        if partitions.len() < WHOLE_SHARE_LEN_MIN {
+            return None;
+        }
+        // Without an early end, the comparison is vectorised.
+        let is_it = |own: &[PartitionId]| {
+            (own.len(), own[0]) == (partitions.len(), partitions[0])
+                && own.iter().zip(partitions).fold(true, |is_same, (a, b)| is_same & (a == b))
+        };
+        self.whole_shares()?.iter().find(|share| is_it(&share.partitions))
+    }
+
     /// Where a command on these partitions has to go.
     pub(crate) fn destination(&self, partitions: &[PartitionId]) -> Destination {
-        let mut found: Option<NodeId> = None;
-        for &partition in partitions {
+        let mut found = self.whole_share(partitions).map(|share| share.primary);
+        for &partition in if found.is_some() { &[] } else { partitions } {
             let Some(primary) = self.primary(partition) else { return Destination::Nowhere };
             match found {
                 None => found = Some(primary),

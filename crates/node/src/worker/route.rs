@@ -197,6 +197,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     };
     let routes = |env: &Env| match partitions[..] {
         [id] => Routes::inline([env.routing.route(id)]),
+        _ if let Some(share) = env.routing.whole_share(&partitions) => Routes::from(share.routes.clone()),
         _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
     };
     match destination {

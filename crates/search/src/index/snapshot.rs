@@ -113,7 +113,8 @@ impl Snapshot {
 
     /// The indices of its segments, the largest first. That one tells a query early what it has to beat.
     pub(crate) fn by_size(&self) -> Vec<u32> {
-        let mut all: Vec<u32> = self.live_segments().map(|(at, _)| at).collect();
+        let mut all = Vec::with_capacity(self.segments.len());
+        all.extend(self.live_segments().map(|(at, _)| at));
         all.sort_by_key(|at| std::cmp::Reverse(self.live(*at).len));
         all
     }

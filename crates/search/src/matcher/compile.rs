@@ -67,6 +67,11 @@ impl<'a> Compiler<'a> {
     /// The query on the segment with this index; `None` if nothing there matches.
     pub(crate) async fn scan(&mut self, at: u32, pace: &mut Pace) -> Result<Option<Scan<'a>>> {
         (self.at, self.bytes, self.cost) = (at, 0, 0);
+        let proposed = self.proposed.get(&0).and_then(Option::as_ref);
+        if proposed.is_some_and(|all| all[at as usize].next_window(0).is_none()) && self.query.is_one_range()
+        {
+            return Ok(None);
+        }
         self.needs_positions = self.scorer.is_some_and(Scorer::needs_positions);
         let matcher = self.compile(&self.query.condition, self.len(), pace).await?;
         Ok(matcher.map(|matcher| self.scan_of(matcher)))

@@ -16,7 +16,6 @@ use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::Searching;
 use crate::worker::request::Invocation;
-use crate::worker::route::scatter::shares_of;
 use crate::worker::scripts::ScriptRuns;
 use commands::acl::FoundKeys;
 use commands::search::{request_of, unknown_index};
@@ -177,8 +176,12 @@ fn searching(
 pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
     let Searching { ref request, index, phase, .. } = *state;
     let asked = state.cursor.as_ref().map_or(request, |it| &it.request);
-    let partitions = env.routing.layout().home(asked.db).map_or_else(|| env.routing.all(), |home| vec![home]);
-    let mut arguments: Vec<&[u8]> = asked.argv.slices().into_vec();
+    let shares = match env.routing.layout().home(asked.db) {
+        Some(home) => env.routing.shares_of(&[home])?,
+        None => env.routing.whole_shares()?.iter().map(|share| share.partitions.clone()).collect(),
+    };
+    let mut arguments: Vec<&[u8]> = Vec::with_capacity(asked.argv.count as usize);
+    arguments.extend(asked.argv.iter());
     if phase == Phase::KeysToDelete {
         arguments = vec![b"FT.SEARCH", arguments[1], b"*", b"NOCONTENT", b"LIMIT", b"0", DELETED_KEYS];
     }
@@ -188,7 +191,7 @@ pub(crate) fn shares(env: &Env, state: &Searching) -> Option<Vec<Request>> {
         state.transaction.filter(|_| definitions::is_upgraded(env)).map(|id| id.to_bytes().into());
     let told = Some(context.appended_to(state.statistics.clone())).filter(|it| *it != Partial::default());
     let statistics = &told.map_or_else(Vec::new, |it| search::finish(it.encode(&mut Pace::default())).0);
-    let (shares, caller) = (shares_of(env, &partitions)?, request.caller.clone());
+    let caller = request.caller.clone();
     let has_rows = phase == Phase::Results && state.parsed.is_some();
     let room = match state.room {
         Room::UpTo(all) if has_rows => Room::UpTo((all / shares.len() as u64).max(ROOM_BYTES_MIN)),
@@ -288,7 +291,7 @@ fn merge(env: &mut Env, state: &mut Searching, parts: Vec<Vec<u8>>) -> Option<Me
     let cursors = Arc::clone(&env.shared.indexes.cursors);
     let held_bytes = parts.iter().map(|part| part.capacity() as i64).sum();
     let running = Box::pin(async move {
-        let (mut bytes, pace) = (Vec::new(), &mut Pace::default());
+        let (mut bytes, pace) = (Vec::with_capacity(search::SMALL_RESULT_BYTES), &mut Pace::default());
         let reply = &mut Reply::new(&mut bytes, version);
         let outcome = async {
             let found = sum_of(parts, pace).await.ok_or(MALFORMED)?;

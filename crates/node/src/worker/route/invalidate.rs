@@ -26,7 +26,7 @@ use crate::worker::env::Env;
 use crate::worker::fan_out::then::{Invalidating, Progress, Then};
 use crate::worker::request::{Invocation, Meta, Outcome, meta_of};
 use crate::worker::route::fan_out::is_half_done;
-use crate::worker::route::scatter::{shares_of, start_shares};
+use crate::worker::route::scatter::start_shares;
 use cluster::FeatureLevel;
 use commands::Args;
 use protocol::Reply;
@@ -72,7 +72,7 @@ fn start_pass(worker: &mut Worker, call: &Invocation<'_>, progress: Progress) {
     let routing = &worker.env.routing;
     let partitions = routing.layout().home(call.meta.db).map_or_else(|| routing.all(), |home| vec![home]);
     // While a partition has no primary, they wait as one share, which is split when it is retried.
-    let shares = shares_of(&worker.env, &partitions).unwrap_or_else(|| vec![partitions]);
+    let shares = worker.env.routing.shares_of(&partitions).unwrap_or_else(|| vec![partitions]);
     send_invalidation(worker, call, shares, progress);
 }
 

@@ -13,7 +13,7 @@ use crate::worker::fan_out::then::Then;
 use crate::worker::request::{Invocation, Meta, Outcome, refuse};
 use crate::worker::route::attempt_routed;
 use crate::worker::route::redirect::answers_as_shard;
-use crate::worker::route::scatter::{shares_of, start_shares};
+use crate::worker::route::scatter::start_shares;
 use commands::generic::scan;
 use protocol::Reply;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub(super) fn attempt_scan(worker: &mut Worker, call: &Invocation<'_>, out: &mut
     if worker.env.routing.destination(&next) != Destination::Split {
         return attempt_routed(worker, &Invocation { meta: &meta, ..*call }, out);
     }
-    let shares = shares_of(&worker.env, &next)?;
+    let shares = worker.env.routing.shares_of(&next)?;
     let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
     let plan = ScanPlan {
         lasts: shares.iter().map(end).collect(),

@@ -4,7 +4,6 @@ use crate::shared::Destination;
 use crate::transaction::multi::is_publish;
 use crate::wire::{Request, Scope};
 use crate::worker::Worker;
-use crate::worker::env::Env;
 use crate::worker::fan_out::queries::all_nodes;
 use crate::worker::fan_out::then::Then;
 use crate::worker::fan_out::{FanOut, Parts};
@@ -14,7 +13,7 @@ use crate::worker::route::{attempt_routed, run_here};
 use commands::top_keys::count_asked;
 use commands::{Flags, Merge, Properties, Run};
 use protocol::Reply;
-use stdx::{NodeId, PartitionId};
+use stdx::PartitionId;
 
 /// Splits a command over partitions by primary, unless all of them have the same one.
 pub(super) fn scatter_partitions(
@@ -30,7 +29,7 @@ pub(super) fn scatter_partitions(
             return attempt_routed(worker, call, out);
         }
     }
-    let shares = shares_of(&worker.env, meta.partitions)?;
+    let shares = worker.env.routing.shares_of(meta.partitions)?;
     // The shares of an invalidation answer with lists.
     let merge = if command.has(Properties::INVALIDATES) { Merge::Concat } else { merge };
     let then = Then::MergePartitions { merge, writes: command.flags.has(Flags::WRITE) };
@@ -82,19 +81,4 @@ pub(super) fn scatter_nodes(
     let then = Then::MergeNodes { merge, is_publish: is_publish(call.command) };
     let parts = Parts::Nodes { nodes: all_nodes(&worker.env), message: meta.request(args).into() };
     start_fan_out(worker, FanOut { parts, deadline: meta.deadline, then, reply_to, version: meta.version })
-}
-
-/// Partitions by their primaries, in their order; `None` if one has none.
-pub(crate) fn shares_of(env: &Env, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
-    let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
-    for &partition in partitions {
-        let primary = env.routing.primary(partition)?;
-        let at = shares.iter().position(|(node, _)| *node == primary).unwrap_or_else(|| {
-            shares.push((primary, Vec::with_capacity(partitions.len() / (shares.len() + 1))));
-            shares.len() - 1
-        });
-        shares[at].1.push(partition);
-    }
-    shares.sort_unstable_by_key(|(node, _)| *node);
-    Some(shares.into_iter().map(|(_, share)| share).collect())
 }
