@@ -82,7 +82,7 @@ fn full_cache(context: &Context, report: &mut Report) -> Result<()> {
 /// Nor do their results pile up while they wait for the slowest primary.
 fn full_cluster(context: &Context, report: &mut Report) -> Result<()> {
     const NODE_BYTES: f64 = 64.0 * 1024.0 * 1024.0;
-    let mut cluster = Cluster::formed(&context.binary, &Options::nodes(3).flag("maxmemory", "64mb"))?;
+    let mut cluster = Cluster::formed(&context.binary, &Options::nodes(3).flag("--maxmemory", "64mb"))?;
     let client = &mut RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT)?;
     let (full, addresses) =
         (fill(client, 64, 250, report)?, Vec::from_iter(cluster.nodes.iter().map(|it| it.address.resp)));
