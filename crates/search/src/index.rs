@@ -16,7 +16,6 @@ use crate::info::Counts;
 use crate::pace::{Job, Pace, advance};
 use crate::schema::Schema;
 use crate::segment::{Batch, Merged, Segment, build};
-use crate::vector::Vectors;
 use hashbrown::HashTable;
 use roaring::RoaringBitmap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,12 +142,6 @@ impl Index {
             self.add_merged(&sources, merged);
         }
         has_work
-    }
-
-    /// Links a vector into its graph, which takes a few tenths of a millisecond. False if none waits for that.
-    pub fn link_one(&mut self) -> bool {
-        let waiting = self.snapshot.all_vectors().find(|(_, vectors)| vectors.read().has_unlinked());
-        waiting.map(|(_, vectors)| Vectors::link_one(vectors)).is_some()
     }
 
     /// The partitions whose [`Snapshot::counts`] have changed since the last call.

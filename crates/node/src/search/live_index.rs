@@ -11,7 +11,7 @@ use crate::memory::usage::Usage;
 use crate::partition::PartitionLocks;
 use crate::shared::local_node::LocalNode;
 use commands::search::{has_type_of, with_document};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use search::{Extracted, Index, Schema, Snapshot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -38,6 +38,17 @@ const CHANGES_EXCESS_SHARE: u64 = 8;
 const SEGMENT_SHARE: u64 = 32;
 const SEGMENT_BYTES_MIN: u64 = 256 << 10;
 const SEGMENT_BYTES_MAX: u64 = 64 << 20;
+
+/// The kinds of work that take turns in the background.
+const BACKGROUND: [Background; 4] =
+    [Background::Changes, Background::Merging, Background::Scans, Background::Linking];
+
+enum Background {
+    Changes,
+    Merging,
+    Scans,
+    Linking,
+}
 
 /// What the indexes of a node have in common.
 pub(super) struct Common {
@@ -69,7 +80,7 @@ struct Indexing {
     /// Rises whenever changes are collected.
     clock: u64,
     collect_at: Mono,
-    /// The kinds of work take turns in the background.
+    /// The place in [`BACKGROUND`] of the last step.
     turn: usize,
 }
 
@@ -204,27 +215,33 @@ impl LiveIndex {
 
     /// Returns `now` if it has done a step, and a later time if it has to wait.
     pub(super) fn work_in_background(&self, now: Mono) -> Option<Mono> {
-        let Some(mut state) = self.state.try_lock() else { return Some(now + BUSY_PAUSE) };
-        let (state, has_changes) = (&mut *state, !self.keys.changed.lock().is_empty());
+        let Some(mut guard) = self.state.try_lock() else { return Some(now + BUSY_PAUSE) };
+        let (state, has_changes) = (&mut *guard, !self.keys.changed.lock().is_empty());
         if has_changes && now >= state.collect_at {
             self.collect(state);
             state.collect_at = now + COLLECTING_PAUSE;
         }
         let ticket = Ticket { clock: u64::MAX, wall: Wall(0), partitions: None };
-        let kinds: [&dyn Fn(&mut Indexing) -> bool; 4] = [
-            &|state| self.step(state, ticket, false),
-            &|state| self.merge(state),
-            &|state| self.step(state, ticket, true),
-            &|state| state.index.link_one(),
-        ];
-        let has_worked = (0..kinds.len()).any(|_| {
-            state.turn = (state.turn + 1) % kinds.len();
-            kinds[state.turn](state)
+        let mut turns = BACKGROUND.iter().enumerate().cycle().skip(state.turn + 1).take(BACKGROUND.len());
+        let chosen = turns.find(|(_, kind)| match kind {
+            Background::Changes => self.step(state, ticket, false),
+            Background::Merging => self.merge(state),
+            Background::Scans => self.step(state, ticket, true),
+            Background::Linking => state.index.snapshot().has_unlinked(),
         });
-        match has_worked {
-            true => Some(now),
-            false if !state.tasks.is_empty() => Some(now + BUSY_PAUSE),
-            false => has_changes.then_some(state.collect_at),
+        state.turn = chosen.map_or(state.turn, |(turn, _)| turn);
+        let to_link =
+            matches!(chosen, Some((_, Background::Linking))).then(|| Arc::clone(state.index.snapshot()));
+        let idle_until = if state.tasks.is_empty() {
+            has_changes.then_some(state.collect_at)
+        } else {
+            Some(now + BUSY_PAUSE)
+        };
+        // A query on another worker comes before the next step, and need not wait for a graph.
+        MutexGuard::unlock_fair(guard);
+        match to_link {
+            Some(snapshot) if !snapshot.link_one() => Some(now + BUSY_PAUSE),
+            _ => chosen.map_or(idle_until, |_| Some(now)),
         }
     }
 

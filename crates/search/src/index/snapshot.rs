@@ -163,6 +163,12 @@ impl Snapshot {
         self.vectors.iter().enumerate().filter_map(|(field, vectors)| Some((field, vectors.as_ref()?)))
     }
 
+    /// Links a vector into its graph, which takes a few tenths of a millisecond. The index may change meanwhile.
+    /// False if none waits for that, or another thread is changing the graph.
+    pub fn link_one(&self) -> bool {
+        self.all_vectors().any(|(_, vectors)| Vectors::link_one(vectors))
+    }
+
     /// Whether vectors wait to be linked into a graph.
     pub fn has_unlinked(&self) -> bool {
         self.all_vectors().any(|(_, vectors)| vectors.read().has_unlinked())

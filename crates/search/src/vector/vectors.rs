@@ -140,12 +140,12 @@ impl Vectors {
         !self.graph.unlinked.is_empty()
     }
 
-    /// Links one vector into the graph. Queries go on while it looks for the neighbours.
-    pub(crate) fn link_one(vectors: &parking_lot::RwLock<Vectors>) {
-        let reading = vectors.upgradable_read();
-        if let Some(links) = reading.graph.next_links() {
-            parking_lot::RwLockUpgradableReadGuard::upgrade(reading).graph.link(links);
-        }
+    /// See [`crate::Snapshot::link_one`]. Queries go on while it looks for the neighbours.
+    pub(crate) fn link_one(vectors: &parking_lot::RwLock<Vectors>) -> bool {
+        let Some(reading) = vectors.try_upgradable_read() else { return false };
+        let Some(links) = reading.graph.next_links() else { return false };
+        parking_lot::RwLockUpgradableReadGuard::upgrade(reading).graph.link(links);
+        true
     }
 
     fn slots_of(&self, ids: &[u32]) -> Vec<u32> {

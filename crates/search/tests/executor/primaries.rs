@@ -126,7 +126,10 @@ impl Primaries {
 
     /// Flushes, merges and links all.
     pub(crate) fn settle(&mut self) {
-        while !self.index.flush(stdx::Wall(0)) || self.index.merge(64 << 20) || self.index.link_one() {}
+        while !self.index.flush(stdx::Wall(0))
+            || self.index.merge(64 << 20)
+            || self.index.snapshot().link_one()
+        {}
     }
 
     /// A command without its `FT.` and its index. The reply is flat, with brackets around inner lists.
