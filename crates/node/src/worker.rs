@@ -68,7 +68,7 @@ use self::route::reroute::time_out_forwards;
 use self::route::retry::retry_deferred;
 use self::route::site::{Waiter, advance_site, follow_site};
 use self::route::stores::{advance_stores, follow_stores};
-use self::route::subjects::with_feeder;
+use self::route::subjects::{advance_searches, with_feeder};
 use self::scripts::ScriptRuns;
 use self::send::Sender;
 use self::session::watch::maintain_watches;
@@ -364,12 +364,7 @@ impl Worker {
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.enforcer.tick(&self.env, &mut self.queues);
-        let (now, timeout) = (self.env.now, self.env.node.config.forward_timeout);
-        let platform = &*self.env.node.platform;
-        self.queues.should_retry |= self.queues.searches.advance(&self.env);
-        let merged = self.queues.searches.advance_merge(now, timeout, platform);
-        self.queues.should_retry |= merged.is_some();
-        self.queues.deliveries.extend(merged);
+        advance_searches(self);
         self.end_turn();
     }
 

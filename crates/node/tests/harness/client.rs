@@ -24,6 +24,8 @@ pub(crate) struct Client {
     pub(crate) is_open: bool,
     /// What it gets is not decoded.
     is_raw: bool,
+    /// It leaves its replies with its node.
+    has_stopped_reading: bool,
     /// What it writes reaches its node in one piece.
     writes_at_once: bool,
 }
@@ -52,6 +54,9 @@ impl Client {
     }
 
     pub(crate) fn read_from(&mut self, worker: &mut Worker) {
+        if self.has_stopped_reading {
+            return;
+        }
         if let Some(output) = worker.output(self.key) {
             self.incoming.append(output);
         }
@@ -89,6 +94,7 @@ impl Cluster {
             replies: VecDeque::new(),
             is_open: true,
             is_raw: false,
+            has_stopped_reading: false,
             writes_at_once: false,
         });
         ClientId(self.clients.len() - 1)
@@ -140,6 +146,11 @@ impl Cluster {
     /// From now on, the node of a client reads all that it has written in one piece.
     pub(crate) fn write_at_once(&mut self, client: ClientId) {
         self.clients[client.0].writes_at_once = true;
+    }
+
+    /// From now on, a client reads nothing.
+    pub(crate) fn stop_reading(&mut self, client: ClientId) {
+        self.clients[client.0].has_stopped_reading = true;
     }
 
     /// What a client has got since the last call. From the first on, that need not be replies.

@@ -34,6 +34,8 @@ const BUILDING_WAIT_MAX: Duration = Duration::from_secs(60);
 const CURSOR_ID_MAX: u64 = (1 << 53) - 1;
 /// A primary may always send so much. An ordinary page must not need two attempts just when a node has the most searches.
 const ROOM_BYTES_MIN: u64 = 32 * 1024;
+/// The results of the primaries are in memory three times: as they came, as rows, and as the reply.
+const RESULT_COPIES: u64 = 3;
 const MALFORMED: &str = "a node has answered a search with something else";
 
 /// How a command begins.
@@ -238,7 +240,7 @@ pub(crate) fn answered(
             let bytes: u64 =
                 parts.iter().map(|part| announced_bytes(part).unwrap_or(part.len() as u64)).sum();
             (state.room, state.deadline) = (Room::Reserved, env.deadline());
-            return Some(Next::Reserve(bytes));
+            return Some(Next::Reserve(bytes * RESULT_COPIES));
         }
         None if state.has_more_keys.is_some() => return drop_if_empty(state),
         None if state.phase == Phase::Results && state.parsed.is_some() => {

@@ -48,6 +48,20 @@ impl Clients {
             && !matches!(client.owner, Owner::Connection(key) if self.get(key).is_none())
     }
 
+    /// Releases a connection's reservation before its reply is read, while unread replies leave room below the ceiling.
+    /// Clients that never read are then found several at a time, and not one every [`STALL_MAX`].
+    pub(crate) fn release_early(&mut self, env: &Env, client: ReplyTo) {
+        if let Owner::Connection(key) = client.owner
+            && let Some(Connection { flow, .. }) = self.get_mut(key)
+            && flow.reservation.is_some()
+            && flow.expected_bytes <= LARGE_BYTES
+            && env.memory.usage.transit_bytes() < env.memory.usage.transit_ceiling()
+            && !stdx::planted("reserve-until-a-result-is-read")
+        {
+            (flow.reservation, flow.is_spent) = (None, false);
+        }
+    }
+
     /// Makes the deferred requests of this client wait for room; `reply_bytes` is the reply's size, if known.
     pub(crate) fn note_throttled(
         &mut self,

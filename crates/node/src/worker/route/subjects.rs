@@ -133,7 +133,24 @@ pub(crate) fn search_answered(
 
 fn merge(worker: &mut Worker, job: MergeJob, reply_to: ReplyTo) {
     let reply = worker.queues.searches.begin_merge(job, reply_to, worker.env.now, &*worker.env.node.platform);
-    worker.queues.deliveries.extend(reply.map(|bytes| (reply_to, Delivery::Bytes(bytes))));
+    reply.into_iter().for_each(|bytes| deliver_merged(worker, reply_to, Delivery::Bytes(bytes)));
+}
+
+/// Does a step of a search's share, and one of a merge.
+pub(crate) fn advance_searches(worker: &mut Worker) {
+    let Worker { env, queues, .. } = worker;
+    queues.should_retry |= queues.searches.advance(env);
+    if let Some((reply_to, reply)) =
+        queues.searches.advance_merge(env.now, env.node.config.forward_timeout, &*env.node.platform)
+    {
+        queues.should_retry = true;
+        deliver_merged(worker, reply_to, reply);
+    }
+}
+
+fn deliver_merged(worker: &mut Worker, reply_to: ReplyTo, reply: Delivery) {
+    worker.clients.release_early(&worker.env, worker.fan_outs.root(reply_to));
+    worker.queues.deliveries.push_back((reply_to, reply));
 }
 
 fn ask(worker: &mut Worker, state: Box<Searching>, requests: Vec<Request>, reply_to: ReplyTo) {

@@ -119,6 +119,26 @@ fn a_search_that_waits_for_memory_ends_with_its_connection() {
 }
 
 #[test]
+fn clients_that_do_not_read_their_results_hold_no_other_up_while_there_is_room() {
+    stdx::planted::guards_against(&["reserve-until-a-result-is-read"], || {
+        let mut cluster =
+            Cluster::settled(Setup { workers: 1, transit_bytes_max: 1 << 20, ..Setup::default() });
+        let ([reader, stuck @ ..], page) =
+            ([0; 4].map(|node| cluster.connect(node)), "FT.SEARCH i * LIMIT 0 100");
+        cluster.check(reader, "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+        write_long_documents(&mut cluster, reader, 60);
+        for client in stuck {
+            cluster.stop_reading(client);
+            cluster.send(client, page);
+        }
+        cluster.run(Duration::from_millis(20));
+        let began = cluster.now();
+        assert!(text(&cluster.call(reader, page)).starts_with("[(60)"));
+        assert!(cluster.now().since(began) < Duration::from_secs(1));
+    });
+}
+
+#[test]
 fn results_that_wait_for_a_slow_primary_evict_no_keys() {
     stdx::planted::guards_against(&["take-waiting-replies-for-overhead"], || {
         const LIMIT: u64 = 16 << 20;
