@@ -334,6 +334,23 @@ mod tests {
     }
 
     #[test]
+    fn blocks_of_a_power_of_two_fill_their_pages() {
+        const SLICE_BYTES: usize = 64 * 1024;
+        const SLICES: usize = 400;
+        for size in [4_096, 8_192, 16_384, 32_768] {
+            let layout = Layout::array::<u8>(size).unwrap();
+            // SAFETY: the size is not zero, and each block is given back once with its layout.
+            let slices: std::collections::BTreeSet<usize> = unsafe {
+                let blocks: Vec<_> =
+                    (0..SLICES * SLICE_BYTES / size).map(|_| Mimalloc.alloc(layout)).collect();
+                blocks.iter().for_each(|block| Mimalloc.dealloc(*block, layout));
+                blocks.iter().map(|block| block.addr() / SLICE_BYTES).collect()
+            };
+            assert!(slices.len() <= SLICES + SLICES / 50, "{size}: {}", slices.len());
+        }
+    }
+
+    #[test]
     fn the_delay_of_purges_is_the_option_that_is_set() {
         // SAFETY: it reads one word.
         let delay = || unsafe { ffi::mi_option_get(ffi::mi_option_purge_delay) };
