@@ -24,6 +24,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .define("MI_ENABLE_LARGE_PAGES", "1")
         // To spread blocks over cache sets, it would give up one in eight of 8 KB, which is the size of a list's chunks.
         .define("MI_PAGE_LARGE_CACHE_OFFSET", "0")
+        // Batching the frees of other threads' blocks makes all workers write to the same cache lines: see `shared-lines`.
+        .define("MI_FREE_BATCH", "0")
         // Sampling costs every slow allocation, and no directive turns it on.
         .define("MI_PROFILE", "0")
         .define("MI_NO_CXX_NEW_HANDLER", "1")
