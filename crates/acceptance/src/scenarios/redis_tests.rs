@@ -62,8 +62,11 @@ const SKIPPED_IN_CLUSTER: &str = include_str!("redis_tests/single_node.txt");
 const SKIPPED: &str = include_str!("redis_tests/skipped.txt");
 /// Tests of Redis internals: command replication and DEBUG.
 const TAGS: &str = "-needs:repl -needs:debug";
-/// A test counts on this client to block before the next sends. Redis loses that race too, so the copy waits.
-const RACY_POP: &str = "$rd1 brpoplpush blist{t} target1{t} 0";
+/// Tests count on these clients to block before the next one sends. Redis loses those races too, so the copy waits.
+const RACY_LINES: &[(&str, &str)] = &[
+    ("type/list", "$rd1 brpoplpush blist{t} target1{t} 0"),
+    ("type/stream-cgroups", r#"$rd XREAD BLOCK 0 STREAMS mystream "$""#),
+];
 
 struct Run {
     unit: &'static str,
@@ -135,11 +138,13 @@ fn prepare(tests: &Path, dir: &Path, nodes: usize) -> Result<()> {
         return Err("the tests cannot be copied".into());
     }
     fs::create_dir_all(dir.join("tests/tmp"))?;
-    let list = dir.join("tests/unit/type/list.tcl");
-    fs::write(
-        &list,
-        fs::read_to_string(&list)?.replace(RACY_POP, &format!("{RACY_POP}; wait_for_blocked_client")),
-    )?;
+    for (unit, line) in RACY_LINES {
+        let file = dir.join(format!("tests/unit/{unit}.tcl"));
+        fs::write(
+            &file,
+            fs::read_to_string(&file)?.replace(line, &format!("{line}; wait_for_blocked_client")),
+        )?;
+    }
     let in_cluster = SKIPPED_IN_CLUSTER.lines().filter(|_| nodes > 1);
     let names = SKIPPED.lines().chain(in_cluster).filter(|line| !line.is_empty() && !line.starts_with('#'));
     fs::write(dir.join("skipped"), names.collect::<Vec<_>>().join("\n"))?;
