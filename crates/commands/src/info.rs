@@ -177,6 +177,10 @@ pub struct ServerInfo {
     pub build_id: String,
     /// What is listened on: `name=tcp,bind=127.0.0.1,port=6379`.
     pub listeners: Vec<String>,
+    /// The same for all processes under one running kernel; 0 when unknown.
+    pub boot_id: u64,
+    /// From when and until when the TLS certificate is valid; of a chain, the one that ends first.
+    pub certificate: Option<(Wall, Wall)>,
 }
 
 /// What is kept on disk.
@@ -293,6 +297,8 @@ pub struct MemoryInfo {
     pub aof_buffer: u64,
     /// The machine's memory.
     pub total_system: u64,
+    /// That, or the limit of the container if it is lower.
+    pub available: u64,
     /// Limit, 0 for none.
     pub maxmemory: u64,
     /// What happens at the limit.

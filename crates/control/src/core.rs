@@ -43,6 +43,11 @@ pub(super) struct Settings {
     pub(super) joins: bool,
     /// Whether an earlier node may have had this one's ports: not if the system has chosen them.
     pub(super) has_fixed_ports: bool,
+    /// Whether other machines can reach its ports.
+    pub(super) is_exposed: bool,
+    /// Whether it lets nodes without a secret join, even if it is exposed.
+    pub(super) admits_any_node: bool,
+    pub(super) has_second_secret: bool,
     /// Nodes that create a cluster together; 0 if this one only joins.
     pub(super) bootstrap_expect: usize,
     /// How long a member may be down before it is removed.
@@ -64,6 +69,12 @@ impl From<&Config> for Settings {
             keeps_log: config.appendonly || !config.directives.save().0.is_empty(),
             joins: !config.join.is_empty(),
             has_fixed_ports: config.http_port != 0 && config.gossip_port != 0,
+            is_exposed: config.is_exposed(),
+            admits_any_node: match config.cluster_secret.is_empty() {
+                true => config.allow_insecure_bind,
+                false => config.directives.cluster_secret_optional(),
+            },
+            has_second_secret: !config.directives.cluster_secret_also().is_empty(),
             bootstrap_expect: config.directives.bootstrap_expect() as usize,
             forget_after: match config.directives.forget_member_after() {
                 0 => Duration::MAX,

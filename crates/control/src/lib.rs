@@ -23,6 +23,7 @@ mod cloned_dir;
 mod coordinate;
 mod core;
 pub mod disk;
+mod doctor;
 mod error;
 mod events;
 mod forget;
@@ -88,6 +89,7 @@ use transport::Transport;
 
 pub use cloned_dir::refuse_copy;
 pub use disk::{Disk, DiskError};
+pub use doctor::{Finding, NodeReport, Severity, finding_names};
 pub use events::{ClusterEvent, EVENTS_CHANNEL, EVENTS_RECENT_MAX};
 pub use forget::OlderCopies;
 pub use link::LINK_PATH;
@@ -230,6 +232,11 @@ impl Control {
     /// The cluster as `/api/cluster/status` shows it.
     pub fn status(&self) -> Status {
         status::status(&self.core)
+    }
+
+    /// What will hurt in production, the critical findings first. It asks every live member.
+    pub async fn findings(&self) -> Vec<Finding> {
+        doctor::examine(&self.core).await
     }
 
     /// The feature level that the cluster has agreed on.

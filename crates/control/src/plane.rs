@@ -2,6 +2,7 @@
 //!
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
+use crate::doctor::NodeReport;
 use cluster::balance::MemoryReport;
 use cluster::map::LogEnd;
 use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionChange};
@@ -59,6 +60,10 @@ pub trait Plane: Send + Sync + 'static {
     /// The latency of requests so far, if it is measured.
     fn requests(&self) -> Option<RequestsInfo> {
         None
+    }
+    /// Its state, for the doctor.
+    fn report(&self) -> NodeReport {
+        NodeReport::default()
     }
     /// Error replies and evicted keys so far.
     fn errors_and_evictions(&self) -> [u64; 2] {
@@ -381,6 +386,10 @@ impl Plane for NodePlane {
 
     fn requests(&self) -> Option<RequestsInfo> {
         Some(self.shared.requests_info())
+    }
+
+    fn report(&self) -> NodeReport {
+        crate::doctor::of_data_plane(&self.shared)
     }
 
     fn sample(&self) -> Sample {

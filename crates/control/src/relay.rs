@@ -54,6 +54,7 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
         Request::AwaitMap(_) => Answer::Busy,
         Request::Password { digest } => Answer::Password(core.plane.password_with(&digest).map(Password)),
         Request::Stats => Answer::Stats(Box::new(core.board.own())),
+        Request::Report => Answer::Report(Box::new(crate::doctor::own_report(core).await)),
         Request::Lease => leader::grant(core, asker),
         Request::Register(member) => admit(core, asker, *member).await,
         Request::Propose(command) => propose(core, command).await,

@@ -86,6 +86,8 @@ pub(super) enum Request {
     Finalize,
     /// Whether the node reaches this other member.
     ProbeOther(NodeId),
+    /// The node's state, for the doctor.
+    Report,
 }
 
 /// The reply to a [`Request`].
@@ -132,6 +134,8 @@ pub(super) enum Answer {
     Memory(Option<MemoryReport>),
     /// The highest feature level of a node that leaves raising it to an operator.
     HeldFeatureLevel(FeatureLevel),
+    /// The node's state.
+    Report(Box<crate::doctor::NodeReport>),
 }
 
 /// A whole copy of a partition that is not in sync.
@@ -252,6 +256,7 @@ impl Request {
             | Request::Probe
             | Request::Stats
             | Request::Stop => Version::OLDEST,
+            Request::Report => Version::V0_3,
         }
     }
 

@@ -8,7 +8,7 @@ use super::respond::{self, Body};
 use super::route::Call;
 use super::{Server, json};
 use bytes::Bytes;
-use control::OlderCopies;
+use control::{Finding, OlderCopies};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -48,6 +48,10 @@ pub trait Admin: Send + Sync + 'static {
     fn failure(&self) -> Option<&str>;
     /// Members that answer.
     fn cluster_size(&self) -> usize;
+    /// What will hurt in production, the critical findings first.
+    fn findings(&self) -> Pending<'_, Vec<Finding>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
     /// Begins to leave; done when that is accepted.
     fn leave(&self) -> Pending<'_, Result<(), String>>;
     /// Ends a rolling upgrade, and says what has come of it.
@@ -172,6 +176,12 @@ pub(crate) fn members(server: &Server) -> Response<Body> {
         "quorum": status["quorum"],
     });
     respond::fresh("application/json", answer.to_string())
+}
+
+/// `GET /api/cluster/doctor`.
+pub(crate) async fn doctor(server: &Server) -> Result<Response<Body>, Failure> {
+    let answer = serde_json::json!({"node": server.node_name, "findings": server.admin.findings().await});
+    Ok(respond::fresh("application/json", answer.to_string()))
 }
 
 /// The answer of `/api/cluster/status`, for those that show a part of it.

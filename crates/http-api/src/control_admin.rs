@@ -7,7 +7,7 @@ use cluster::FeatureLevel;
 use cluster::raft::RaftState;
 use commands::info::SiteInfo;
 use commands::site::Stop;
-use control::{Control, DifferingSettings, OlderCopies, Status};
+use control::{Control, DifferingSettings, Finding, OlderCopies, Status};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -88,6 +88,10 @@ impl Admin for Control {
 
     fn cluster_size(&self) -> usize {
         Control::cluster_size(self)
+    }
+
+    fn findings(&self) -> Pending<'_, Vec<Finding>> {
+        Box::pin(Control::findings(self))
     }
 
     fn leave(&self) -> Pending<'_, Result<(), String>> {

@@ -385,6 +385,17 @@ pub(crate) static ROUTES: &[Route] = &[
         .needs(b"info")],
     },
     Route {
+        path: "/api/cluster/doctor",
+        operations: &[Operation::new(
+            READS,
+            "clusterDoctor",
+            "What will hurt in production, and how to mend it",
+            Run::Call(|call| Box::pin(admin::doctor(call.server))),
+            node::findings,
+        )
+        .needs(b"info")],
+    },
+    Route {
         path: "/api/cluster/finalize",
         operations: &[Operation::new(
             &["POST"],

@@ -44,6 +44,7 @@ Examples:
                                                        a vote without data, so that one of the two may fail
   hypercache demo                                      three nodes on this machine, and a tour of what they do
   hypercache cluster status                            members and their state
+  hypercache cluster doctor                            what will hurt in production, and how to mend it
   hypercache top                                       the most requested keys
   hypercache bench --populate                          throughput and latency over 50 connections
   hypercache import redis://10.0.0.5:6379              copy a running Redis, then follow its writes

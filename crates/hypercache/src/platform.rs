@@ -428,6 +428,8 @@ impl Platform for ServerPlatform {
         let listeners = [("tcp", port), ("tls", tls_port)].into_iter().filter(|(_, port)| *port != 0);
         server.listeners =
             listeners.map(|(name, port)| format!("name={name},bind={},port={port}", self.bind)).collect();
+        server.boot_id = self.boot_id();
+        server.certificate = self.tls.get().and_then(|tls| tls.as_ref()?.validity());
         let rss = resident_bytes();
         let memory = &mut info.memory;
         memory.rss = rss;
@@ -435,6 +437,7 @@ impl Platform for ServerPlatform {
         memory.used = self.allocator.used_bytes();
         memory.peak = self.memory_peak.fetch_max(memory.used, Ordering::Relaxed).max(memory.used);
         memory.total_system = memory_limit::of_machine();
+        memory.available = self.system_memory;
         memory.maxmemory = self.directives.maxmemory();
         memory.maxmemory_policy = self.directives.maxmemory_policy().name().to_owned();
         self.discarded.complete_info(memory);

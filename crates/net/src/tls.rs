@@ -16,7 +16,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use stdx::Clock;
+use stdx::{Clock, Wall};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -55,6 +55,11 @@ impl Tls {
     /// How many connections are not handed over yet.
     pub fn handshakes(&self) -> u64 {
         self.handshakes.load(Ordering::Relaxed)
+    }
+
+    /// From when and until when the certificate in use is valid; of a chain, the one that ends first.
+    pub fn validity(&self) -> Option<(Wall, Wall)> {
+        self.certificates.validity()
     }
 
     /// Reads the certificates again whenever they change, for as long as it is polled.

@@ -78,6 +78,13 @@ pub struct StoreRules {
     pub compression: Option<Compression>,
 }
 
+impl StoreRules {
+    /// Whether `maxmemory-policy` does not apply to the store. A limit alone makes it a cache.
+    pub fn has_own_policy(&self) -> bool {
+        self.policy.is_some() || self.maxmemory > 0
+    }
+}
+
 impl Default for StoreRules {
     fn default() -> StoreRules {
         StoreRules {

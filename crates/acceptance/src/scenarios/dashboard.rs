@@ -34,6 +34,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         legible.extend([member.name, member.primaries.to_string()]);
     }
     legible.extend([HOT_KEY.to_owned(), "of 192\u{202f}MB".to_owned()]);
+    legible.extend(["open-default-user", "CONFIG SET requirepass PASSWORD"].map(str::to_owned));
     let stop = AtomicBool::new(false);
     let output = thread::scope(|scope| {
         scope.spawn(|| {

@@ -80,6 +80,24 @@ pub struct Delay {
     pub spikes: Spikes,
 }
 
+impl Delay {
+    /// Its line in `LATENCY DOCTOR`, with what to do.
+    pub fn describe(&self) -> String {
+        const HOST: &str = "Run LATENCY DOCTOR there, and check its CPU, swap and network.";
+        let Delay { node, phase, spikes } = self;
+        let (what, advice) = match phase {
+            Phase::Node if node.is_empty() => ("waited for other nodes", "Check the log for a failover."),
+            Phase::Execution => ("ran long on ", "Look for commands on large values in the slow log."),
+            Phase::Queue => ("queued on ", "Check its CPU and slow log."),
+            Phase::Node => ("waited for ", HOST),
+            Phase::Lock => ("waited for locked keys on ", "Look for long scripts and transactions."),
+            Phase::Replica => ("waited for the replica on ", HOST),
+            Phase::Disk => ("waited for the disk of ", "Check that disk, or use appendfsync everysec."),
+        };
+        format!("{} {what}{node} ({}). {advice}", counted(spikes.count, "request"), summarize(spikes))
+    }
+}
+
 /// A summary of long waits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Spikes {
@@ -137,7 +155,7 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
             DELAY_MIN.as_millis()
         );
         for (number, delay) in (1..).zip(&requests.delays) {
-            text += &format!("{number}. {}\n", describe(delay));
+            text += &format!("{number}. {}\n", delay.describe());
         }
         text.push('\n');
     } else if !requests.round_trips.is_empty() {
@@ -172,20 +190,6 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
         text += "SLOWLOG GET 10 WITHPHASES shows single requests. LATENCY RESET clears this report.\n";
     }
     text
-}
-
-fn describe(Delay { node, phase, spikes }: &Delay) -> String {
-    const HOST: &str = "Run LATENCY DOCTOR there, and check its CPU, swap and network.";
-    let (what, advice) = match phase {
-        Phase::Node if node.is_empty() => ("waited for other nodes", "Check the log for a failover."),
-        Phase::Execution => ("ran long on ", "Look for commands on large values in the slow log."),
-        Phase::Queue => ("queued on ", "Check its CPU and slow log."),
-        Phase::Node => ("waited for ", HOST),
-        Phase::Lock => ("waited for locked keys on ", "Look for long scripts and transactions."),
-        Phase::Replica => ("waited for the replica on ", HOST),
-        Phase::Disk => ("waited for the disk of ", "Check that disk, or use appendfsync everysec."),
-    };
-    format!("{} {what}{node} ({}). {advice}", counted(spikes.count, "request"), summarize(spikes))
 }
 
 fn summarize(spikes: &Spikes) -> String {

@@ -10,6 +10,7 @@
   const RETRY_MS_MAX = 5000;
   const TOP_KEYS_MAX = 12;
   const TOP_KEYS_MS = 2000;
+  const FINDINGS_MS = 10000;
   const SVG = 'http://www.w3.org/2000/svg';
   const STATES = { up: ['good', '\u25cf', 'Up'], suspect: ['wait', '\u25d0', 'Suspect'], down: ['bad', '\u2715', 'Down'],
     leaving: ['wait', '\u2192', 'Leaving'] };
@@ -354,6 +355,26 @@
     ranking('prefixes', '/api/keys/prefixes', (one) => [one.prefix || 'others', bytes(one.bytes)]);
   }
 
+  // ---- the findings of `hypercache cluster doctor` ----
+  function finding(one) {
+    const [tone, mark] = one.severity === 'critical' ? ['bad', '\u2715 '] : ['wait', '\u25b2 '];
+    const item = element('li'), advice = element('p', { class: 'note' }, words(one.advice) + ' ');
+    if (one.command) advice.append(element('code', {}, one.command));
+    item.append(element('span', { class: 'level ' + tone }, mark + words(one.name)), words(one.problem), advice);
+    return item;
+  }
+  async function findings() {
+    if (document.hidden) return;
+    const answer = await fetch('/api/cluster/doctor').catch(() => null);
+    const text = answer && answer.ok ? await answer.text() : '';
+    $('doctor-card').hidden = !text;
+    // Rebuilt only when they change, so that a selected command stays selected.
+    if (!text || text === state.findings) return;
+    state.findings = text;
+    const all = JSON.parse(text).findings;
+    $('findings').replaceChildren(...(all.length ? all.map(finding) : [element('li', {}, 'The doctor has no finding.')]));
+  }
+
   // ---- the stream ----
   function connection(tone, mark, text) {
     $('connection').className = 'badge ' + tone;
@@ -456,5 +477,7 @@
     if (state.source && state.source.readyState === EventSource.OPEN) { state.last = Date.now() - SILENCE_MS; open(); }
   }, 1000);
   setInterval(topKeys, TOP_KEYS_MS);
+  setInterval(findings, FINDINGS_MS);
+  findings();
   open();
 })();

@@ -81,6 +81,14 @@ pub(crate) fn members() -> Value {
     ok(&json!({"members": member_list(), "total_count": "integer", "node": "string", "quorum": "boolean"}))
 }
 
+pub(crate) fn findings() -> Value {
+    let finding = object(&json!({
+        "name": "string", "severity": {"enum": ["critical", "warning"]}, "problem": "string", "advice": "string",
+        "command?": "string",
+    }));
+    ok(&json!({"node": "string", "findings": array(&finding)}))
+}
+
 fn member_list() -> Value {
     array(&object(&json!({
         "name": "string", "id": "string", "state": "string", "witness": "boolean", "voter": "boolean",

@@ -1,5 +1,6 @@
-//! `hypercache cluster status|ready|drain|leave|forget|recover|finalize`: asks a node over its HTTP port.
+//! `hypercache cluster status|doctor|ready|drain|leave|forget|recover|finalize`: asks a node over its HTTP port.
 
+mod doctor;
 mod drain;
 mod kubernetes;
 mod leave;
@@ -120,7 +121,7 @@ pub(super) fn command() -> Command {
     Command::new("cluster")
         .about("Inspect a running cluster, or remove nodes from it")
         .after_help(
-            "Examples:\n  hypercache cluster status --watch\n  hypercache cluster drain node-2\n  hypercache cluster leave \
+            "Examples:\n  hypercache cluster status --watch\n  hypercache cluster doctor\n  hypercache cluster drain node-2\n  hypercache cluster leave \
              --http 127.0.0.1:8081\n  hypercache cluster forget node-3",
         )
         .subcommand_required(true)
@@ -128,6 +129,7 @@ pub(super) fn command() -> Command {
         .disable_help_subcommand(true)
         .args(connection_args())
         .subcommand(status.args([json, watch]))
+        .subcommand(doctor::command())
         .subcommand(Command::new("ready").about("Exit with 0 if the node at --http is ready: a health check"))
         .subcommand(drain.args([node.clone(), undo]))
         .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").args([if_scaled_down, stateful_set, delay]))
@@ -149,6 +151,7 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
 
 fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitCode {
     match action {
+        "doctor" => doctor::run(client, matches).unwrap_or_else(|error| super::fail(&error)),
         "ready" => conclude(ready(client)),
         "leave" if let Some(file) = matches.get_one::<String>("if-scaled-down") => {
             let stateful_set = matches.get_one::<String>("stateful-set").map(String::as_str);

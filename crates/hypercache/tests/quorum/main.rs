@@ -3,6 +3,7 @@
 mod client_ports;
 mod copies;
 mod distant;
+mod doctor;
 mod drain;
 mod encrypted;
 mod long_scripts;

@@ -130,3 +130,17 @@ fn plain_http_stays_unless_all_else_is_encrypted_or_it_is_turned_off() {
         assert_eq!(node.log().contains("takes commands in plain text"), flags.is_empty());
     }
 }
+
+#[test]
+#[ignore = "needs the program openssl"]
+fn the_doctor_names_a_certificate_that_has_expired() {
+    let files = Certificates::new();
+    let node = files.start("a", None, false, "").process;
+    let has_expired = |node: &Process| {
+        node.get("/api/cluster/doctor").unwrap().json().to_string().contains("A certificate of a has expired")
+    };
+    assert!(!has_expired(&node));
+    let words = "x509 -in node.crt -signkey node.key -days 0 -out node.crt";
+    assert!(Command::new("openssl").current_dir(&files.0).args(words.split(' ')).status().unwrap().success());
+    wait_until(&node, has_expired);
+}

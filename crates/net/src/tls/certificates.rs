@@ -12,6 +12,8 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Wall;
+use x509_cert::der::Decode;
 
 /// How often the files are checked for changes.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
@@ -42,9 +44,15 @@ fn invalid(what: &'static str, path: &Path, cause: impl Into<Box<dyn Error + Sen
 /// What new connections are made with.
 pub(crate) struct Certificates {
     files: TlsFiles,
-    current: Mutex<Arc<ServerConfig>>,
+    current: Mutex<Current>,
     /// The files that `current` was made from. Locked for a whole reload, which handshakes do not wait for.
     loaded: Mutex<Contents>,
+}
+
+/// What has been made of the files.
+struct Current {
+    config: Arc<ServerConfig>,
+    validity: Option<(Wall, Wall)>,
 }
 
 /// The bytes of each file; `None` for one that cannot be read. Times and lengths would miss a change of
@@ -55,12 +63,16 @@ impl Certificates {
     /// Reads the files; the error names the one that is wrong.
     pub(crate) fn load(files: TlsFiles) -> Result<Certificates, TlsError> {
         let loaded = Mutex::new(contents(&files));
-        let current = Mutex::new(Arc::new(read(&files)?));
+        let current = Mutex::new(read(&files)?);
         Ok(Certificates { files, current, loaded })
     }
 
     pub(crate) fn current(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current.lock())
+        Arc::clone(&self.current.lock().config)
+    }
+
+    pub(crate) fn validity(&self) -> Option<(Wall, Wall)> {
+        self.current.lock().validity
     }
 
     /// Loads the files unless they are those in use. After an error the old ones stay, and the next call
@@ -70,8 +82,8 @@ impl Certificates {
         // Taken first, so that a file that changes during `read` counts as changed at the next call.
         let found = contents(&self.files);
         if found != *loaded {
-            let config = Arc::new(read(&self.files)?);
-            *self.current.lock() = config;
+            let current = read(&self.files)?;
+            *self.current.lock() = current;
             *loaded = found;
             tracing::info!("new TLS connections get the changed certificates");
         }
@@ -97,8 +109,9 @@ fn contents(files: &TlsFiles) -> Contents {
     paths.into_iter().flatten().map(|path| std::fs::read(path).ok()).collect()
 }
 
-fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
+fn read(files: &TlsFiles) -> Result<Current, TlsError> {
     let certificates = certificates("tls-cert-file", &files.certificates)?;
+    let validity = certificates.iter().filter_map(validity).min_by_key(|(_, until)| *until);
     let key = private_key("tls-key-file", &files.key)?;
     let verifier = files.authorities.as_ref().map(|path| verifier(path, files.admits_anyone)).transpose()?;
     let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
@@ -106,10 +119,20 @@ fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
         Some(verifier) => config.with_client_cert_verifier(verifier),
         None => config.with_no_client_auth(),
     };
-    config.with_single_cert(certificates, key).map_err(|error| match is_version_1(&error) {
+    let config = config.with_single_cert(certificates, key).map_err(|error| match is_version_1(&error) {
         true => invalid("tls-cert-file", &files.certificates, VERSION_1),
         false => TlsError::Mismatch(error),
-    })
+    })?;
+    Ok(Current { config: Arc::new(config), validity })
+}
+
+/// `None` for one that breaks RFC 5280. Whether that can be used is for rustls and the clients to judge.
+fn validity(certificate: &CertificateDer<'_>) -> Option<(Wall, Wall)> {
+    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
+    let validity = certificate.tbs_certificate().validity();
+    let [from, until] =
+        [validity.not_before, validity.not_after].map(|it| Wall(it.to_unix_duration().as_secs() * 1_000));
+    Some((from, until))
 }
 
 /// rustls passes this error of webpki on without a variant of its own.
