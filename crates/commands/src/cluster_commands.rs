@@ -59,8 +59,17 @@ fn slots(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
             reply.bulk(node.host.as_bytes());
             reply.integer(i64::from(node.port));
             reply.bulk(node.id.as_bytes());
-            reply.map(0);
+            reply.map(usize::from(node.zone.is_some()));
+            write_zone(reply, node);
         }
+    }
+}
+
+/// An entry of a map as in Valkey, if the node has a zone.
+fn write_zone(reply: &mut Reply<'_>, node: &ClusterNode) {
+    if let Some(zone) = &node.zone {
+        reply.bulk(b"availability-zone");
+        reply.bulk(zone.as_bytes());
     }
 }
 
@@ -116,7 +125,7 @@ fn shards(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 
 fn write_shard_node(reply: &mut Reply<'_>, node: &ClusterNode, role: &str) {
     let hostname = hostname(node);
-    reply.map(7 + usize::from(hostname.is_some()));
+    reply.map(7 + usize::from(hostname.is_some()) + usize::from(node.zone.is_some()));
     reply.bulk(b"id");
     reply.bulk(node.id.as_bytes());
     reply.bulk(b"port");
@@ -139,6 +148,7 @@ fn write_shard_node(reply: &mut Reply<'_>, node: &ClusterNode, role: &str) {
         NodeHealth::Down => b"fail",
         NodeHealth::Joining => b"loading",
     });
+    write_zone(reply, node);
 }
 
 /// The node's host if it is a name rather than an address.

@@ -187,7 +187,8 @@ fn hello(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn hello_reply(ctx: &SessionCtx<'_>, reply: &mut Reply<'_>) {
-    reply.map(7);
+    let zone = ctx.host.zone();
+    reply.map(7 + usize::from(zone.is_some()));
     reply.bulk(b"server");
     reply.bulk(b"redis");
     reply.bulk(b"version");
@@ -202,6 +203,10 @@ fn hello_reply(ctx: &SessionCtx<'_>, reply: &mut Reply<'_>) {
     reply.bulk(if ctx.host.site().source.is_some() { b"replica" } else { b"master" });
     reply.bulk(b"modules");
     crate::server::modules::write_list(reply);
+    if let Some(zone) = zone {
+        reply.bulk(b"availability_zone");
+        reply.bulk(zone.as_bytes());
+    }
 }
 
 /// `AUTH [username] password`.

@@ -170,6 +170,10 @@ pub trait Host {
 
     /// Whether clients are redirected as by a Redis Cluster instead of being served by any node.
     fn cluster_enabled(&self) -> bool;
+    /// This node's `zone`.
+    fn zone(&self) -> Option<String> {
+        None
+    }
     /// The cluster as this node knows it.
     fn cluster_view(&self) -> ClusterView;
     /// How many keys of database 0 this node holds in each of these slots, which ascend.
@@ -461,6 +465,8 @@ pub struct ClusterNode {
     pub id: String,
     /// Its name in configuration and logs.
     pub name: String,
+    /// Its `zone`.
+    pub zone: Option<String>,
     /// Where clients reach it.
     pub host: String,
     /// The port for cluster clients.

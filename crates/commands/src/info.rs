@@ -177,6 +177,8 @@ pub struct ServerInfo {
     pub build_id: String,
     /// What is listened on: `name=tcp,bind=127.0.0.1,port=6379`.
     pub listeners: Vec<String>,
+    /// Its `zone`.
+    pub zone: Option<String>,
     /// The same for all processes under one running kernel; 0 when unknown.
     pub boot_id: u64,
     /// From when and until when the TLS certificate is valid; of a chain, the one that ends first.

@@ -8,7 +8,7 @@ pub(crate) const IGNORED: &str = "
     active-defrag-threshold-upper active-expire-effort activerehashing always-show-logo
     aof-load-corrupt-tail-max-size aof-rewrite-cpulist aof-rewrite-incremental-fsync
     aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist array-slice-size
-    array-sparse-kmax array-sparse-kmin availability-zone bgsave-cpulist bgsave_cpulist bio-cpulist
+    array-sparse-kmax array-sparse-kmin bgsave-cpulist bgsave_cpulist bio-cpulist
     bio_cpulist cluster-allow-pubsubshard-when-down cluster-allow-replica-migration
     cluster-announce-human-nodename cluster-blacklist-ttl cluster-compatibility-sample-ratio
     cluster-config-file cluster-config-save-behavior cluster-databases cluster-link-sendbuf-limit

@@ -209,6 +209,7 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
     ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
     ("commandlog-slow-execution-max-len", "slowlog-max-len"),
     ("lua-time-limit", "busy-reply-threshold"),
+    ("availability-zone", "zone"),
 ];
 
 /// Finds a directive by name, ignoring case as Redis does.
@@ -443,7 +444,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "Whether in-sync replicas answer reads, with the same guarantees as primaries. With `no`, this node forwards all reads of other \
          primaries' keys, and its own replicas forward to it.").live(),
     Directive::new(Cluster, "zone", Kind::Name, "",
-        "Failure domain of this node. Copies of a partition are kept in different zones where there are several."),
+        "Failure domain of this node, also named `availability-zone` as in Valkey. Copies of a partition are kept in different zones \
+         where there are several, and reads go to a copy in the node's own."),
     Directive::new(Cluster, "weight", Kind::Number { min: 1, max: 1_000 }, "100",
         "This node's share relative to the others. While all weights are equal, shares follow `maxmemory`."),
     Directive::new(Cluster, "forward-timeout-ms", Kind::Number { min: 10, max: MIN_MS * 10 }, "5000",

@@ -313,7 +313,7 @@ fn config_get_matches_globs_and_shows_canonical_text() {
         directives.get(["slowlog*", "slowlog-max-len", "nothing"]).iter().map(|pair| pair.0).collect();
     assert_eq!(names, ["slowlog-log-slower-than", "slowlog-max-len"]);
     assert_eq!(directives.get(["min-slaves-*"]).len(), 2);
-    assert_eq!(directives.get(["*"]).len(), DIRECTIVES.len() + 8);
+    assert_eq!(directives.get(["*"]).len(), DIRECTIVES.len() + 9);
     assert!(!format!("{:?}", Config::with(&[("requirepass", "hunter2")])).contains("hunter2"));
 }
 

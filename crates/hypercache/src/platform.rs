@@ -52,6 +52,7 @@ pub struct ServerPlatform {
     config_file: String,
     ports: Ports,
     bind: String,
+    zone: String,
     run_id: String,
     /// `Linux 6.8.0 x86_64`
     os: String,
@@ -106,6 +107,7 @@ impl ServerPlatform {
                 .unwrap_or_default(),
             ports,
             bind: config.bind.to_string(),
+            zone: config.zone.clone(),
             run_id: hex::encode(id),
             os: format!(
                 "{} {} {}",
@@ -213,6 +215,12 @@ impl Platform for ServerPlatform {
                 Some(Verdict::Satisfied) => {}
                 Some(Verdict::Ignored(name)) => ignored.push(name),
                 Some(Verdict::Refused(reason)) => return Err(refused(reason)),
+                // Release 0.2 accepted this, so it must not fail.
+                None if name.eq_ignore_ascii_case("availability-zone") => {
+                    tracing::warn!(
+                        "CONFIG SET availability-zone has no effect: a node's zone is fixed when it starts"
+                    );
+                }
                 None if config::Directive::find(name).is_none() => {
                     return Err(ConfigError::Unknown { name: name.to_owned() });
                 }
@@ -246,6 +254,10 @@ impl Platform for ServerPlatform {
 
     fn advertised_shard_port(&self) -> Option<u16> {
         self.directives.advertised_shard_port()
+    }
+
+    fn zone(&self) -> Option<String> {
+        Some(self.zone.clone()).filter(|zone| !zone.is_empty())
     }
 
     fn is_cluster_wide(&self, name: &str) -> bool {

@@ -257,6 +257,7 @@ fn server(out: &mut Text, host: &dyn Host, data: &InfoData) {
     out.field("executable", &server.executable);
     out.field("config_file", &server.config_file);
     out.field("io_threads_active", u8::from(server.io_threads_active));
+    out.field("availability_zone", server.zone.as_deref().unwrap_or_default());
     for (number, listener) in server.listeners.iter().enumerate() {
         out.field(&format!("listener{number}"), listener);
     }

@@ -12,6 +12,7 @@ fn node(letter: char, host: &str, health: NodeHealth) -> ClusterNode {
     ClusterNode {
         id: id(letter),
         name: format!("node-{letter}"),
+        zone: None,
         host: host.to_owned(),
         port: 6379,
         usual_port: 6380,

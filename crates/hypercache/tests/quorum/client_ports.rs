@@ -106,3 +106,24 @@ fn a_node_is_no_sentinel_for_redisinsight_or_without_a_master_name() {
         node.client().check(&[(line, "-ERR SENTINEL is turned off, because sentinel-master-name is empty")]);
     }
 }
+
+#[test]
+fn clients_learn_the_zones_of_nodes_as_from_valkey() {
+    let first = Process::start("server", "one", None, &["--availability-zone", "eu-1a"]);
+    let second = Process::start("server", "two", Some(&first), &["--zone", "eu-1b"]);
+    let third = Process::start("server", "three", Some(&first), &[]);
+    crate::process::wait_formed(&[&first, &second, &third]);
+    let (mut zoned, mut plain) = (first.client(), third.client());
+    zoned.check(&[("CONFIG SET availability-zone eu-1c", "OK")]);
+    zoned.check(&[("CONFIG GET availability-zone", "availability-zone eu-1a")]);
+    assert!(zoned.ask(&["HELLO"]).ends_with(" availability_zone eu-1a"));
+    assert!(zoned.ask(&["INFO", "server"]).contains("\r\navailability_zone:eu-1a\r\n"));
+    assert!(!plain.ask(&["HELLO"]).contains("zone"));
+    assert!(plain.ask(&["INFO", "server"]).contains("\r\navailability_zone:\r\n"));
+    let (shards, slots) = (plain.ask(&["CLUSTER", "SHARDS"]), plain.ask(&["CLUSTER", "SLOTS"]));
+    assert_eq!(shards.matches("availability-zone").count(), 2, "{shards}");
+    for zone in ["eu-1a", "eu-1b"] {
+        assert!(shards.contains(&format!("health online availability-zone {zone}")), "{shards}");
+        assert!(slots.contains(&format!(" availability-zone {zone}")), "{slots}");
+    }
+}

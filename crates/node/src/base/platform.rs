@@ -152,6 +152,10 @@ pub trait Platform: Send + Sync {
     fn fragmentation(&self) -> Option<Fragmentation> {
         None
     }
+    /// This node's `zone`.
+    fn zone(&self) -> Option<String> {
+        None
+    }
     /// Gives free memory back to the system.
     fn purge_memory(&self) {}
     /// Has another thread do that, if memory is short.

@@ -246,6 +246,10 @@ impl Host for NodeHost<'_> {
         with(&mut self.shared.users.log.lock());
     }
 
+    fn zone(&self) -> Option<String> {
+        self.shared.node.platform.zone()
+    }
+
     fn cluster_enabled(&self) -> bool {
         // Clients see a standalone server unless redirects are on; CLUSTER SLOTS works either way.
         self.is_shard || self.shared.node.platform.limits().redirects

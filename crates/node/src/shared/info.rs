@@ -43,6 +43,7 @@ impl Shared {
         info.server.uptime = now.since(self.started);
         info.server.now = self.node.clock.wall();
         info.server.tcp_port = self.node.config.resp_port;
+        info.server.zone = self.node.platform.zone();
         info.server.io_threads_active = self.node.config.workers > 1;
         info.memory.dataset = figures.data_bytes;
         info.memory.compression =
@@ -231,6 +232,7 @@ impl Shared {
             ClusterNode {
                 id: format!("{:040x}", member.node.0),
                 name: member.name.clone(),
+                zone: member.zone.clone(),
                 host: map
                     .hostname_of(member.node)
                     .map_or_else(|| member.resp.ip().to_string(), str::to_owned),
