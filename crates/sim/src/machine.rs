@@ -373,6 +373,9 @@ impl Machine {
             ("weight", "1"),
             ("raft-election-max-ms", &limit),
         ];
+        if setup.has_zones {
+            flags.push(("zone", ["a", "b"][self.index % 2]));
+        }
         if setup.is_persistent {
             flags.push(("appendonly", "yes"));
         }

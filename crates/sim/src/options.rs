@@ -41,6 +41,7 @@ pub fn with_options(plain: Setup, options: &Options) -> Setup {
         takes_backups: has("backups"),
         has_previous_level: value("level") == "previous",
         has_strict_pipelines: has("strict-pipelines"),
+        has_zones: has("zones"),
         is_unattended: has("bootstrap-expect"),
         piece_bytes: has("pieces").then_some(if moves_much { BULK_PIECE_BYTES } else { 8 }),
         has_small_parts: has("parts"),

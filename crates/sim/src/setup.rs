@@ -72,6 +72,8 @@ pub struct Setup {
     pub skews_clocks: bool,
     /// Pipelines keep their order, and some are long enough to share a transaction.
     pub has_strict_pipelines: bool,
+    /// The nodes are in two zones by turns.
+    pub has_zones: bool,
     /// Further clients publish in transactions, and subscribe.
     pub has_subscribers: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
@@ -130,6 +132,7 @@ impl Setup {
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
+            has_zones: false,
             has_subscribers: false,
             one_slot_share: 0.1,
             changes_prefix_rules: false,

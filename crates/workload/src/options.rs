@@ -19,6 +19,7 @@ pub const OPTIONS: &[(&str, &[&str])] = &[
     ("copies", &["2", "2", "3"]),
     ("workers", &["1", "2"]),
     ("distance", &["no", "1ms"]),
+    ("zones", &["no", "no", "yes"]),
     ("standby", &["no", "no", "no", "no", "no", "no", "yes", "yes", "switches"]),
     ("backups", &["no", "no", "yes"]),
     ("level", &["latest", "latest", "latest", "previous"]),

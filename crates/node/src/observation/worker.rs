@@ -251,7 +251,8 @@ pub(crate) fn ran_for_peer(env: &mut Env, command: &Command, scope: Scope, start
 
 /// Whether a peer's request is all of a client's. One that is split over nodes counts where it is split.
 pub(crate) fn is_whole(scope: Scope, reply: &[u8]) -> bool {
-    matches!(scope, Scope::Keys | Scope::Multi | Scope::Copy) || scope.is_attempt() && !reply.is_empty()
+    matches!(scope, Scope::Keys | Scope::Multi | Scope::Copy | Scope::Replica)
+        || scope.is_attempt() && !reply.is_empty()
 }
 
 /// Counts the reply of a command in a MULTI, if that has come after the command was counted and is an error.

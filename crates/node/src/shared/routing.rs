@@ -59,6 +59,8 @@ pub(crate) struct Routing {
     own: Vec<Option<Epoch>>,
     /// The primary, where this node is an in-sync replica that may ask for a read lease.
     followed: Vec<Option<NodeId>>,
+    /// Empty if this node has no zone.
+    nearby: Vec<Option<NodeId>>,
     layout: Layout,
 }
 
@@ -113,6 +115,7 @@ impl Routing {
             is_under_replicated: map.assignments.iter().any(|a| a.in_sync.len() < copies),
             own: map.assignments.iter().map(own).collect(),
             followed: map.assignments.iter().map(followed).collect(),
+            nearby: nearby_replicas(&map, me),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             primary_epochs: map.assignments.iter().map(|a| a.primary_epoch()).collect(),
             layout: map.layout(),
@@ -201,6 +204,18 @@ impl Routing {
         self.followed.get(usize::from(partition.0)).copied().flatten()
     }
 
+    /// Whether [`Routing::nearby`] may find a replica.
+    #[inline]
+    pub(crate) fn has_zone(&self) -> bool {
+        !self.nearby.is_empty()
+    }
+
+    /// An in-sync replica in this node's zone, if this node has no copy of the partition and its primary is in another.
+    #[inline]
+    pub(crate) fn nearby(&self, partition: PartitionId) -> Option<NodeId> {
+        self.nearby.get(usize::from(partition.0)).copied().flatten()
+    }
+
     /// Partitions by their primaries, in their order; `None` if one has none.
     pub(crate) fn shares_of(&self, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
         let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
@@ -270,4 +285,16 @@ impl Routing {
             command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
         keys.map(|key| self.layout().partition_of(db, key)).collect()
     }
+}
+
+fn nearby_replicas(map: &ClusterMap, me: NodeId) -> Vec<Option<NodeId>> {
+    let zone_of = |node: NodeId| map.member(node).filter(|it| it.is_alive())?.zone.as_ref();
+    let Some(zone) = zone_of(me).filter(|_| map.feature_level() >= cluster::FeatureLevel::V0_3) else {
+        return Vec::new();
+    };
+    let nearby = |held: &Assignment| {
+        held.primary.filter(|node| map.is_alive(*node) && zone_of(*node) != Some(zone))?;
+        held.replicas().find(|node| zone_of(*node) == Some(zone)).filter(|_| !held.in_sync.contains(&me))
+    };
+    map.assignments.iter().map(nearby).collect()
 }

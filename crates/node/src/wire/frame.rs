@@ -27,7 +27,7 @@ pub(crate) use crate::base::argv::Argv;
 use crate::base::argv::ArgvBytes;
 use crate::memory;
 use crate::observation::wire::timing;
-use crate::wire::message::code::KEYS;
+use crate::wire::message::code::{KEYS, REPLICA};
 use crate::wire::{Received, Request, RequestRef, Scope, changes, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
@@ -109,6 +109,8 @@ pub(crate) struct ClientOptions {
     pub db: u8,
     pub version: Version,
     pub touch: bool,
+    /// It has [`Scope::Replica`].
+    pub is_nearby: bool,
 }
 
 /// The common case, borrowed from its frame: a request with one route and a key as its second argument.
@@ -247,7 +249,8 @@ pub(crate) fn encode_single_key(
     options: ClientOptions,
     argv: &[&[u8]],
 ) -> Request {
-    let ClientOptions { db, version, touch } = options;
+    let ClientOptions { db, version, touch, is_nearby } = options;
+    let (scope, code) = if is_nearby { (Scope::Replica, REPLICA) } else { (Scope::Keys, KEYS) };
     let (flag, id_bytes) = if request_id.is_some() { (HAS_REQUEST_ID, RequestId::BYTES) } else { (0, 0) };
     let body_bytes = id_bytes + argv.iter().map(|arg| arg.len() + 4).sum::<usize>();
     let count = u32::try_from(argv.len()).expect("arguments are few");
@@ -257,7 +260,7 @@ pub(crate) fn encode_single_key(
     header[4] = REQUEST;
     header[5..13].copy_from_slice(&id.to_le_bytes());
     header[13..21].copy_from_slice(&era.to_le_bytes());
-    (header[21], header[22], header[23]) = (KEYS, db, bits_of(version, touch) | flag);
+    (header[21], header[22], header[23]) = (code, db, bits_of(version, touch) | flag);
     header[24..28].copy_from_slice(&1u32.to_le_bytes());
     header[28..30].copy_from_slice(&route.partition.0.to_le_bytes());
     header[30..38].copy_from_slice(&route.primary_epoch.0.to_le_bytes());
@@ -274,7 +277,7 @@ pub(crate) fn encode_single_key(
         out.extend_from_slice(arg);
     }
     let argv = Argv { count, bytes: ArgvBytes::from_slice(&out[start..]) };
-    Request { db, version, touch, ..Request::internal(Scope::Keys, argv) }
+    Request { db, version, touch, ..Request::internal(scope, argv) }
 }
 
 pub(super) fn bits_of(version: Version, touch: bool) -> u8 {

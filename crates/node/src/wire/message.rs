@@ -49,6 +49,7 @@ pub(super) mod code {
     pub(super) const PULL: u8 = 39;
     pub(super) const MOVERS: u8 = 40;
     pub(super) const AVOIDABLE_ROUNDS: u8 = 41;
+    pub(crate) const REPLICA: u8 = 42;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.

@@ -40,6 +40,8 @@ pub(crate) enum Scope {
     KeyLookup,
     /// A stale read of whatever data the node has, while there is no quorum.
     Copy,
+    /// From level 9: a read of one key for an in-sync replica in the sender's zone: [`crate::worker::route::replica_reads`].
+    Replica,
 }
 
 impl Scope {

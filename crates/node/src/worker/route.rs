@@ -18,6 +18,7 @@ pub(crate) mod peer_queries;
 pub(crate) mod peer_requests;
 pub(crate) mod pipeline;
 pub(crate) mod redirect;
+pub(crate) mod replica_reads;
 pub(crate) mod reroute;
 pub(crate) mod retry;
 mod scan;
@@ -34,25 +35,19 @@ use self::redirect::{answers_as_shard, partitions_for};
 use self::scan::attempt_scan;
 use self::scatter::{scatter_nodes, scatter_partitions};
 use self::subjects::attempt_search;
-use crate::base::{CLUSTER_DOWN, Counter, NO_QUORUM, Owner, SlabId};
+use crate::base::{CLUSTER_DOWN, Counter, NO_QUORUM, Owner};
 use crate::partition::Refusal;
 use crate::shared::Destination;
 use crate::transaction::worker::scheduling::Hints;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::admit::stores::pass_stores;
-use crate::worker::connection::order::Grouping;
-use crate::worker::connection::{Connection, knows_cluster};
 use crate::worker::env::Env;
-use crate::worker::execute::replica_reads::{ReplicaReader, handler};
 use crate::worker::execute::stale_reads::link_to_copies;
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::AfterQuery;
-use crate::worker::request::{
-    Invocation, Meta, Outcome, Routes, allows_replica_reads, only_reads, partitions_of, refuse,
-};
+use crate::worker::request::{Invocation, Meta, Outcome, Routes, only_reads, partitions_of, refuse};
 use crate::worker::scripts::{needs_text, script_of, whole};
-use commands::fast_op::Client;
 use commands::other_nodes::Question;
 use commands::table::{Scripted, lookup};
 use commands::{Args, Gather, Merge, Properties, Run};
@@ -348,42 +343,4 @@ fn needs_transaction(env: &Env, partitions: &[PartitionId], merge: Merge) -> boo
         Destination::Here => !is_count || env.shared.read_leases.has_readers(env.now),
         _ => true,
     }
-}
-
-/// On the general path: answers a read of one key from this node's replica, if it may.
-#[inline]
-pub(crate) fn read_replica(
-    worker: &mut Worker,
-    call: &Invocation<'_>,
-    conn_id: SlabId,
-    connection: &Connection,
-    out: &mut Vec<u8>,
-) -> bool {
-    let Invocation { command, args, meta, .. } = *call;
-    let env = &worker.env;
-    let [location] = meta.locations else { return false };
-    if env.routing.followed(location.partition).is_none() || !allows_replica_reads(env) {
-        return false;
-    }
-    // Subcommands (OBJECT, MEMORY, XINFO) have their key later, and show the state of one copy.
-    let Some(read) = handler(command).filter(|_| command.key_positions(args).eq([1])) else {
-        // OBJECT FREQ and IDLETIME must count the client's earlier reads.
-        worker.peers.send_to_primaries(&mut worker.queues, matches!(command.run, Run::Read(_)));
-        return false;
-    };
-    let is_open = connection.deferred == 0
-        && connection.grouping != Grouping::On
-        && connection.pending().admits_replica_read(location.locator.hash(), env.limits.has_strict_pipelines)
-        && connection.session.tracking.is_none()
-        && !knows_cluster(env, conn_id, connection)
-        && !env.shared.telemetry.is_tracking_hot_keys()
-        && env.node.may_serve(env.now);
-    let Some(handle) = env.partition_locks.get(location.partition).filter(|_| is_open) else {
-        return false;
-    };
-    let client = Client { db: meta.db, touch: meta.touch, now: env.wall };
-    let mut reader = ReplicaReader::new(env, &mut worker.queues.for_primaries);
-    let reply = &mut Reply::new(out, meta.version);
-    let lookups = reader.run(&mut handle.state.lock(), location, read, args, client, reply);
-    lookups.inspect(|lookups| env.node.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
 }

@@ -69,6 +69,8 @@ pub(crate) struct Setup {
     pub(crate) transit_bytes_max: u64,
     /// `min-replicas-to-write`.
     pub(crate) replicas_min: usize,
+    /// The number of zones, which the nodes are in by turns; 0 for none.
+    pub(crate) zones: usize,
     /// `link-batch-delay-us`.
     pub(crate) batch_delay: Duration,
 }
@@ -98,6 +100,7 @@ impl Default for Setup {
             output_bytes_max: 0,
             transit_bytes_max: 0,
             replicas_min: 0,
+            zones: 0,
             batch_delay: Limits::default().batch_delay,
         }
     }
@@ -198,7 +201,8 @@ impl Cluster {
             level,
         });
         for index in 0..setup.nodes {
-            cluster.commit(&MapCommand::Register { member: member(index) });
+            let zone = index.checked_rem(setup.zones).map(|zone| zone.to_string());
+            cluster.commit(&MapCommand::Register { member: Member { zone, ..member(index) } });
         }
         cluster
     }

@@ -2,6 +2,7 @@
 
 mod eviction;
 mod leases;
+mod nearby;
 mod order;
 
 use crate::harness::client::{ClientId, text};

@@ -15,6 +15,7 @@ const KEEPS: Setup = Setup {
     workers: 2,
     partitions: 16,
     copies: 2,
+    zones: 0,
     seed: 1,
     forward_timeout: Duration::from_secs(2),
     keeps: true,

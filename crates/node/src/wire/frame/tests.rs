@@ -53,7 +53,7 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
 #[test]
 fn single_key_codec_agrees_with_the_general_one() {
     let argv: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
-    let options = ClientOptions { db: 3, version: Version::Resp3, touch: true };
+    let options = ClientOptions { db: 3, version: Version::Resp3, touch: true, is_nearby: false };
     let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
     let request = encode_single_key(&mut bytes, 42, 5, REQUEST_ID, route, options, &argv);

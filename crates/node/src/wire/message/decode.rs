@@ -31,6 +31,7 @@ pub(in crate::wire) fn decode(code: u8, whole: RequestRef<'_>) -> Option<Receive
         code::LAST_ATTEMPT => Scope::LastAttempt,
         code::KEY_LOOKUP => Scope::KeyLookup,
         code::COPY => Scope::Copy,
+        code::REPLICA => Scope::Replica,
         code::TRANSACTION => return Some(Received::Transaction(whole.argv)),
         _ => return decode_fields(code, &whole),
     };

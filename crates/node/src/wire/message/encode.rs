@@ -169,6 +169,7 @@ fn code_of(scope: Scope) -> u8 {
         Scope::LastAttempt => code::LAST_ATTEMPT,
         Scope::KeyLookup => code::KEY_LOOKUP,
         Scope::Copy => code::COPY,
+        Scope::Replica => code::REPLICA,
     }
 }
 

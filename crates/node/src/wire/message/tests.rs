@@ -85,6 +85,7 @@ fn commands_keep_their_bytes() {
         (Scope::LastAttempt, 26),
         (Scope::FirstPass, 33),
         (Scope::TagSearch, 38),
+        (Scope::Replica, 42),
     ] {
         check(request(scope, &[b"GET", b""]).into(), [code, 4, 3], &[b"GET", b""]);
     }

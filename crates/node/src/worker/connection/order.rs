@@ -29,7 +29,7 @@ pub(crate) struct Pending {
     has_script: bool,
     /// Whether it includes a [`Sent::UnrecordedRead`].
     has_unrecorded_read: bool,
-    /// The buckets of its keys, as far as this node has replicas of them.
+    /// The buckets of its keys, as far as this node, or one in its zone, has replicas of them.
     keys: u64,
 }
 
@@ -88,7 +88,7 @@ impl Pending {
         self.has_unrecorded_read
     }
 
-    /// Notes the key of a command that was forwarded past this node's replica.
+    /// Notes the key of a command that was forwarded past such a replica.
     #[inline(always)]
     pub(crate) fn add_key(&mut self, hash: u64) {
         self.keys |= bucket(hash);
@@ -122,6 +122,13 @@ impl Connection {
         if self.grouping == Grouping::Off && self.deferred == 0 && now >= self.ungrouped_until {
             self.grouping = Grouping::Considered;
         }
+    }
+
+    /// Records a read of one key that is about to be sent. `passed` has the key's hash if it goes past a replica.
+    pub(crate) fn note_read_sent(&mut self, path: Path, passed: Option<u64>) {
+        self.sent = self.pending();
+        self.sent.add(path, Sent::Plain);
+        passed.into_iter().for_each(|hash| self.sent.add_key(hash));
     }
 
     /// Records a command that is about to be sent.

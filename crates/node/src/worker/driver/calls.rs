@@ -12,6 +12,7 @@ use crate::worker::admit::{admit_command, find_command};
 use crate::worker::clients::Caller;
 use crate::worker::reply::deliver;
 use crate::worker::request::{Invocation, Outcome, new_meta, only_reads};
+use crate::worker::route::replica_reads::call_nearby;
 use crate::worker::route::submit;
 use commands::Args;
 use commands::acl::without_token;
@@ -65,7 +66,7 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     let mut out = Vec::new();
     let started = worker.env.now;
     let invocation = Invocation { command, args, meta: &meta, reply_to };
-    let outcome = submit(worker, &invocation, &mut out);
+    let outcome = call_nearby(worker, &invocation).unwrap_or_else(|| submit(worker, &invocation, &mut out));
     observe_call(worker, key, &invocation, started, outcome, &out);
     match outcome {
         Outcome::Ready => deliver(worker, reply_to, Delivery::Bytes(out)),

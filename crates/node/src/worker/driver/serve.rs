@@ -18,7 +18,6 @@ use crate::worker::clients::limits::yields;
 use crate::worker::connection::BUFFER_KEEP_BYTES;
 use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
 use crate::worker::connection::order::Grouping;
-use crate::worker::connection::order::Sent;
 use crate::worker::connection::{Connection, end_transaction, refresh_record, slot_map_of};
 use crate::worker::env::Env;
 use crate::worker::notify::tracking::await_reads;
@@ -28,12 +27,12 @@ use crate::worker::queues::Queues;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
 use crate::worker::route::blocking::movers::steps_before_moves;
 use crate::worker::route::invalidate::merged;
-use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
+use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, would_overtake};
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
 use crate::worker::route::pipeline::Upcoming;
 use crate::worker::route::pipeline::{choose_grouping, expect_waits, submit_next};
-use crate::worker::route::read_replica;
 use crate::worker::route::redirect::answer_in_place;
+use crate::worker::route::replica_reads::{note_forwarded, read_replica};
 use crate::worker::session::multi::run_connection;
 use crate::worker::session::run_session;
 use commands::acl::without_token;
@@ -445,15 +444,20 @@ fn run_routed(
     let is_alone = is_last && locations.len() > 1 && connection.deferred == 0 && session.tracking.is_none();
     let outcome = match answer_in_place(&mut worker.local(), &call, conn_id, connection, &mut buffer.out) {
         true => Outcome::Ready,
-        false if read_replica(worker, &call, conn_id, connection, &mut buffer.out) => Outcome::Ready,
+        false if let Some(outcome) = read_replica(worker, &call, conn_id, connection, &mut buffer.out) => {
+            outcome
+        }
         false if is_alone && worker.transaction_runner().begin_split_read(&call).is_some() => {
             Outcome::Deferred
         }
-        false => submit_next(worker, connection, &call, &mut buffer.out),
+        false => {
+            let outcome = submit_next(worker, connection, &call, &mut buffer.out);
+            if outcome == Outcome::Elsewhere {
+                note_forwarded(worker, &call, connection);
+            }
+            outcome
+        }
     };
-    if outcome == Outcome::Elsewhere {
-        connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), Sent::of(command));
-    }
     let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
         && buffer.out.len() - buffer.mark > LARGE_BYTES
         && only_reads(command);

@@ -249,9 +249,12 @@ impl FastPath<'_> {
                         runner.read_replica(&mut reader, batch, step, input, location, out)
                     });
                     read.flatten().or_else(|| {
-                        let sent = runner.forward(&mut forwarder, batch, step, location, input)?;
-                        pending.add(Path::Link(location.partition), sent_as(step));
-                        if has_replica {
+                        let has_nearby = self.env.routing.nearby(location.partition).is_some();
+                        let is_nearby = has_nearby && runner.may_read_nearby(step, location, &pending);
+                        let sent = runner.forward(&mut forwarder, batch, step, location, input, is_nearby)?;
+                        let path = if is_nearby { Path::Other } else { Path::Link(location.partition) };
+                        pending.add(path, sent_as(step));
+                        if has_replica || has_nearby && !is_nearby {
                             pending.add_key(location.locator.hash());
                         }
                         Some(sent)
@@ -485,7 +488,7 @@ impl<'w> BatchRunner<'w> {
         Some(self.commit.conclude(state, db, location))
     }
 
-    /// Forwards a single-key command to its primary.
+    /// Forwards a single-key command to its primary, or to the nearby replica.
     #[inline(always)]
     fn forward(
         &mut self,
@@ -494,6 +497,7 @@ impl<'w> BatchRunner<'w> {
         step: &Step,
         location: &KeyLocation,
         input: &[u8],
+        is_nearby: bool,
     ) -> Option<CommandResult> {
         let mut room = [&[][..]; FEW_ARGS];
         let argv = batch.few_args(step, input, &mut room)?;
@@ -504,7 +508,7 @@ impl<'w> BatchRunner<'w> {
         }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
         forwarder.send(
-            ClientOptions { db: self.client.db, version: self.version, touch: self.client.touch },
+            ClientOptions { db: self.client.db, version: self.version, touch: self.client.touch, is_nearby },
             location,
             command,
             argv,

@@ -59,7 +59,7 @@ impl PeerLinks {
 }
 
 impl Forwarder<'_> {
-    /// Sends a command with a key at `location` to its primary; the reply will be delivered to `reply_to`.
+    /// Sends a command with a key at `location` to its primary, or to the nearby replica; the reply goes to `reply_to`.
     /// `None`, with no side effects, if that is not possible now.
     #[inline]
     pub(crate) fn send(
@@ -71,30 +71,19 @@ impl Forwarder<'_> {
         reply_to: ReplyTo,
     ) -> Option<()> {
         let partition = location.partition;
-        let node = self.env.routing.primary(partition).filter(|node| *node != self.env.routing.me)?;
+        let is_nearby = options.is_nearby;
+        let primary = || self.env.routing.primary(partition).filter(|node| *node != self.env.routing.me);
+        let node = if is_nearby { self.env.routing.nearby(partition)? } else { primary()? };
         let link_key = self.link_to(node)?;
         // A long request of the same client may still be in the outbox.
-        let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
+        self.links.get(link_key).filter(|link| link.outbox.is_empty())?;
         let tracking = match reply_to.owner {
             Owner::Connection(conn_id) if is_exactly_once(self.env) => {
-                let reads = self.ids.reads_of(conn_id, self.forwards);
-                let hash = location.locator.hash() as u16;
-                if command.flags.has(Flags::WRITE) {
-                    // The general path sees to a read that this write would overtake.
-                    if reads.iter().any(|it| it.partition == partition && it.hash.is_none_or(|it| it == hash))
-                    {
-                        return None;
-                    }
-                    self.ids.begin(self.env.now)
-                } else if only_reads(command) {
-                    reads.push_back(Read { forward: self.forwards.next_key(), partition, hash: Some(hash) });
-                    Tracking::Read
-                } else {
-                    Tracking::None
-                }
+                self.track(conn_id, location, command, is_nearby)?
             }
             _ => Tracking::None,
         };
+        let link = self.links.get_mut(link_key).expect("it was just there");
         let route = self.env.routing.route(partition);
         let key = self.forwards.next_key();
         let id = key.to_bits();
@@ -124,6 +113,32 @@ impl Forwarder<'_> {
         });
         self.sent += 1;
         Some(())
+    }
+
+    /// Notes the next forward among those of its client. `None` if it would overtake a read, which the general path sees to.
+    #[inline(always)]
+    fn track(
+        &mut self,
+        conn_id: SlabId,
+        location: &KeyLocation,
+        command: &Command,
+        is_nearby: bool,
+    ) -> Option<Tracking> {
+        let (partition, hash) = (location.partition, location.locator.hash() as u16);
+        let reads = self.ids.reads_of(conn_id, self.forwards);
+        let has_key = |it: &Read| it.partition == partition && it.hash.is_none_or(|it| it == hash);
+        if command.flags.has(Flags::WRITE) {
+            return (!reads.iter().any(has_key)).then(|| self.ids.begin(self.env.now));
+        }
+        let passes_replica = !is_nearby && self.env.routing.nearby(partition).is_some();
+        if passes_replica && reads.iter().any(|it| it.is_nearby && has_key(it)) {
+            return None;
+        }
+        if !only_reads(command) {
+            return Some(Tracking::None);
+        }
+        reads.push_back(Read { forward: self.forwards.next_key(), partition, hash: Some(hash), is_nearby });
+        Some(Tracking::Read)
     }
 
     /// The link to a node, if it is up.

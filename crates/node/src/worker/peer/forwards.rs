@@ -1,7 +1,7 @@
 //! Forwarded commands, tracked until their responses arrive, their links break or they time out.
 
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
-use crate::wire::{Message, Status, frame};
+use crate::wire::{Message, Request, Scope, Status, frame};
 use crate::worker::env::Env;
 use crate::worker::peer::request_ids::Tracking;
 use crate::worker::peer::{Forward, PeerLinks};
@@ -17,6 +17,19 @@ const OF_CALL: u32 = 1 << 23;
 const OF_LINK: u32 = 3 << 22;
 
 impl Forward {
+    /// Whether it is a read for a replica in this node's zone.
+    pub(crate) fn is_nearby(&self) -> bool {
+        self.message.as_command().is_some_and(|request| request.scope == Scope::Replica)
+    }
+
+    /// The same request for the primary of its key.
+    pub(crate) fn for_primary(mut self) -> Forward {
+        if let Message::Command(Request { scope: scope @ Scope::Replica, .. }) = &mut self.message {
+            *scope = Scope::Keys;
+        }
+        self
+    }
+
     /// Whether it has timed out. It may be queued behind a long frame, which last moved at `progress_at`.
     pub(crate) fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
         let copying =

@@ -9,7 +9,7 @@ use stdx::{Mono, PartitionId};
 use crate::admit::script_flags::may_write;
 use crate::base::{ArgvIter, RequestId, RequestSet, Slab, SlabId};
 use crate::transaction::message::{End, Header, Kind};
-use crate::wire::{Message, Scope};
+use crate::wire::{Message, Route, Scope};
 use crate::worker::env::Env;
 use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::request::only_reads;
@@ -37,6 +37,8 @@ pub(crate) struct Read {
     pub(crate) forward: SlabId,
     pub(crate) partition: PartitionId,
     pub(crate) hash: Option<u16>,
+    /// It went to a replica in this node's zone.
+    pub(crate) is_nearby: bool,
 }
 
 #[derive(Default)]
@@ -95,7 +97,9 @@ impl RequestIds {
             ),
             Message::Command(request) => match (request.scope, request.command()) {
                 (Scope::Multi, _) => true,
-                (Scope::Keys, Some(command)) if only_reads(command) => return Tracking::Read,
+                (Scope::Keys | Scope::Replica, Some(command)) if only_reads(command) => {
+                    return Tracking::Read;
+                }
                 (scope, Some(command)) if scope.is_share() => command.has(Properties::INVALIDATES),
                 (scope, Some(command)) if scope == Scope::Keys || scope.is_attempt() => {
                     command.flags.has(Flags::WRITE) || may_write(command)
@@ -134,6 +138,17 @@ impl PeerLinks {
         sequences.push(self.ids.next);
         sequences.truncate(NAMED_MAX);
         RequestSet { sender: self.ids.sender, sequences }
+    }
+
+    /// Gives up a connection's reads of these partitions that are at nearby replicas. Returns them in their order.
+    pub(crate) fn take_nearby_reads(&mut self, conn_id: SlabId, routes: &[Route]) -> Vec<Forward> {
+        let mut keys = Vec::new();
+        self.ids.reads_of(conn_id, &self.forwards).retain(|read| {
+            let is_taken = read.is_nearby && routes.iter().any(|it| it.partition == read.partition);
+            keys.extend(is_taken.then_some(read.forward));
+            !is_taken
+        });
+        keys.into_iter().filter_map(|key| self.take_forward(key)).collect()
     }
 
     /// Frees the lists of connections that have no read in flight.

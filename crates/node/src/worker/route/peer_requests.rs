@@ -15,6 +15,7 @@ use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads, orders_by_commit};
 use crate::worker::route::outcome::pending_reply;
 use crate::worker::route::peer_messages::{serve_at_once, try_message};
+use crate::worker::route::replica_reads::answer_peer;
 use crate::worker::route::run_here_for;
 use commands::{Args, Command, Run};
 use protocol::Reply;
@@ -108,7 +109,7 @@ pub(super) fn try_command(
     let link = worker.peers.link_mut(link_id);
     let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
     let command = request.scope.command(args);
-    let is_plain = matches!(request.scope, Scope::Keys | Scope::Multi);
+    let is_plain = matches!(request.scope, Scope::Keys | Scope::Multi | Scope::Replica);
     let result = if worker.peers.overtakes(link_id, routes) {
         Err(Refusal::Stale)
     } else if is_plain && worker.peers.throttles(&worker.env, link_id, routes.client) {
@@ -195,7 +196,12 @@ fn run_for_peer(
     if !agrees_with_routes(&worker.env, command, args, &meta, routes) {
         return Err(Refusal::Stale);
     }
-    let outcome = run_here_for(worker, &call, *client, routes, out)?;
+    let outcome = match scope {
+        Scope::Replica if answer_peer(worker, &call, out) => Outcome::Ready,
+        // It counts where it runs.
+        Scope::Replica => return Ok(Outcome::Ready),
+        _ => run_here_for(worker, &call, *client, routes, out)?,
+    };
     if request_id.is_none() || !only_reads(command) {
         observe::ran_for_peer(&mut worker.env, command, scope, started, out);
     }

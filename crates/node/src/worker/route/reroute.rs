@@ -45,9 +45,16 @@ pub(crate) fn is_unanswered(worker: &mut Worker, key: SlabId, reply: &[u8]) -> b
             (reply == IN_DOUBT || reply == TRY_AGAIN || is_lost_step) && worker.peers.begin_doubt(key)
         }
         Tracking::Read | Tracking::None if reply == TRY_AGAIN && may_repeat(&worker.env, forward) => {
-            if let Some(forward) = worker.peers.take_forward(key) {
-                handle_lost(worker, forward, false);
-            }
+            // Later reads of its key may have been answered by that replica, with an older value than it will get.
+            let mut lost = match forward.reply_to.owner {
+                Owner::Connection(conn_id) if forward.is_nearby() && !planted("keep-later-nearby-reads") => {
+                    let routes = forward.routes.clone();
+                    worker.peers.take_nearby_reads(conn_id, &routes)
+                }
+                _ => Vec::new(),
+            };
+            lost.extend(worker.peers.take_forward(key));
+            lost.into_iter().for_each(|forward| handle_lost(worker, forward, false));
             true
         }
         _ => false,
@@ -106,7 +113,8 @@ pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply:
 
 /// Defers a forwarded command that was not executed, to route it again.
 pub(super) fn reroute(worker: &mut Worker, forward: Forward) {
-    let Forward { message, reply_to, deadline, tracking, .. } = forward;
+    worker.queues.should_retry |= forward.is_nearby();
+    let Forward { message, reply_to, deadline, tracking, .. } = forward.for_primary();
     if !is_for_client(&message) || matches!(tracking, Tracking::Repetition(_)) {
         return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
     }

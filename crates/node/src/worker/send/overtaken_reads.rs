@@ -15,6 +15,9 @@ use crate::worker::send::Sender;
 impl Sender<'_> {
     /// To be called before the forward `key` of a connection goes on its link.
     pub(super) fn order_with_reads(&mut self, conn_id: SlabId, key: SlabId, tag: u64) {
+        if self.env.routing.has_zone() {
+            self.recall_nearby_reads(conn_id, key);
+        }
         let Some(forward) = self.peers.forwards.get(key) else { return };
         let Some(request) = forward.message.as_command() else { return };
         let reads = self.peers.ids.reads_of(conn_id, &self.peers.forwards);
@@ -23,6 +26,7 @@ impl Sender<'_> {
                 forward: key,
                 partition: it.partition,
                 hash: None,
+                is_nearby: request.scope == Scope::Replica,
             }));
         }
         if reads.is_empty() || forward.tracking == Tracking::None || planted("repeat-an-overtaken-read") {
@@ -39,6 +43,20 @@ impl Sender<'_> {
         for read in overtaken {
             self.repeat_read(read, tag);
         }
+    }
+
+    /// Sends the reads of its partitions that are at nearby replicas to its primary, ahead of the forward `key`.
+    fn recall_nearby_reads(&mut self, conn_id: SlabId, key: SlabId) -> Option<()> {
+        let later = self
+            .peers
+            .forwards
+            .get(key)
+            .filter(|it| !it.is_nearby() && !planted("overtake-a-nearby-read"))?;
+        let (link, routes) = (later.link, later.routes.clone());
+        for read in self.peers.take_nearby_reads(conn_id, &routes).into_iter().map(Forward::for_primary) {
+            self.forward(link, read.routes, read.message, read.reply_to, read.deadline);
+        }
+        Some(())
     }
 
     fn repeat_read(&mut self, key: SlabId, tag: u64) -> Option<()> {

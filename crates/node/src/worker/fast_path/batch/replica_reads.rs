@@ -3,6 +3,7 @@
 use crate::base::KeyLocation;
 use crate::base::LookupCounts;
 use crate::partition::CachedGuard;
+use crate::worker::connection::order::Pending;
 use crate::worker::execute::replica_reads::{ReplicaReader, handler};
 use crate::worker::fast_path::batch::{BatchRunner, CommandResult};
 use crate::worker::parse::{FEW_ARGS, ParsedBatch, Step};
@@ -12,6 +13,14 @@ use protocol::Reply;
 use store::Wanted;
 
 impl BatchRunner<'_> {
+    /// Whether a command may go to the replica in this node's zone.
+    #[inline(never)]
+    pub(super) fn may_read_nearby(&self, step: &Step, location: &KeyLocation, pending: &Pending) -> bool {
+        allows_replica_reads(self.env)
+            && step.command.and_then(handler).is_some()
+            && pending.admits_replica_read(location.locator.hash(), self.env.limits.has_strict_pipelines)
+    }
+
     /// Answers a command on one key of a replica. `None` if it has to be forwarded.
     #[inline(never)]
     pub(super) fn read_replica(
