@@ -14,6 +14,8 @@ pub enum CommandError {
     WrongType,
     /// A value in a JSON document has another type; says which was expected and which found.
     WrongJsonType(String),
+    /// RESTORE got a sound payload of a type or encoding that this server lacks, with what to do.
+    LackingEncoding(String),
     /// Options that do not exist or contradict each other.
     Syntax,
     /// An argument or a value is no 64-bit integer.
@@ -53,6 +55,7 @@ impl fmt::Display for CommandError {
             CommandError::WrongJsonType(text) => {
                 return write!(f, "WRONGTYPE wrong type of path value - {text}");
             }
+            CommandError::LackingEncoding(why) => return write!(f, "ERR Bad data format: {why}"),
             CommandError::Syntax => "ERR syntax error",
             CommandError::NotInteger => "ERR value is not an integer or out of range",
             CommandError::NotFloat => "ERR value is not a valid float",

@@ -28,7 +28,7 @@ pub use self::parts::{Part, options_for};
 use super::backup::{ATTRIBUTES_FIELD, FILTER_FIELD};
 use super::extent::{self, Passing};
 use super::{
-    FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_OF_VALKEY, VERSION_READ_MAX, crc64_on,
+    FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_OF_NEWEST_TYPES, VERSION_OF_VALKEY, crc64_on,
 };
 use std::fmt;
 use std::io::{self, BufRead, ErrorKind};
@@ -135,7 +135,7 @@ pub fn payload_of(code: u8, value: &[u8]) -> ([u8; 1], [u8; FOOTER_BYTES]) {
         16..=19 => 10,
         20 | 21 | TYPE_FILTER => VERSION,
         22..=25 => 12,
-        _ => VERSION_READ_MAX,
+        _ => VERSION_OF_NEWEST_TYPES,
     };
     let mut footer = [0; FOOTER_BYTES];
     let (head, tail) = footer.split_at_mut(2);
@@ -241,9 +241,15 @@ impl<R: BufRead> RdbReader<R> {
                 }
                 _ => {
                     let version = self.version.unwrap_or_default();
-                    return Err(
-                        self.damage(&format!("{code} is no known type of value (RDB version {version})"))
-                    );
+                    let advice = match version > VERSION_OF_NEWEST_TYPES.into() {
+                        true => {
+                            ". If it is newer than this server, `hypercache import --scan` copies the other keys from the running source, and names these"
+                        }
+                        false => "",
+                    };
+                    return Err(self.damage(&format!(
+                        "{code} is no known type of value (RDB version {version}){advice}"
+                    )));
                 }
             };
             if read.is_none() {

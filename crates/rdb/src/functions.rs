@@ -21,7 +21,7 @@ pub fn dump_libraries<'c>(libraries: impl Iterator<Item = &'c [u8]>) -> Vec<u8> 
 
 /// The code of the libraries in a payload; the error is the text that follows `ERR `.
 pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
-    let body = open(payload).map_err(|error| match error {
+    let (body, _) = open(payload).map_err(|error| match error {
         PayloadError::VersionOrChecksum => "DUMP payload version or checksum are wrong",
         PayloadError::Format => "can not read data type",
     })?;

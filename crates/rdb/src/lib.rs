@@ -45,10 +45,12 @@ use store::{Filter, ValueRef};
 
 /// RDB version of Redis 7.2.
 const VERSION: u16 = 11;
-/// That of Redis 8.8.
-const VERSION_READ_MAX: u16 = 14;
+/// That of Redis 8.8, which has the newest types that are known here.
+const VERSION_OF_NEWEST_TYPES: u16 = 14;
 /// That of Valkey 9, which numbers its versions and its newer types independently.
 const VERSION_OF_VALKEY: u16 = 80;
+/// Above this type byte, Valkey would mean another type than Redis does.
+const TYPE_OF_VALKEY_MAX: u8 = 22;
 /// Type byte of a string.
 const TYPE_STRING: u8 = 0;
 /// Type byte of a filter: above Redis's types and below its opcodes (`RDB_OPCODE_FUNCTION2`, 245).
@@ -61,7 +63,7 @@ const INTEGER_TEXT_BYTES_MAX: usize = 11;
 /// Why a payload is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PayloadError {
-    /// Cut short, damaged, or written by a newer version.
+    /// Cut short or damaged. Redis's error for that also names the version.
     VersionOrChecksum,
     /// The checksum is right, the content is not.
     Format,
@@ -135,22 +137,49 @@ impl Restored {
     }
 }
 
-/// The body of a payload, if its version and checksum are valid.
-fn open(payload: &[u8]) -> Result<&[u8], PayloadError> {
+/// The body and the version of a payload, if its checksum is right.
+///
+/// Any version is taken, as in a file: Redis gives a new encoding a new type byte, and leaves the others as they are.
+fn open(payload: &[u8]) -> Result<(&[u8], u16), PayloadError> {
     let split = payload.len().checked_sub(8).ok_or(PayloadError::VersionOrChecksum)?;
     let (covered, crc) = payload.split_at(split);
     let (body, version) = covered.split_last_chunk::<2>().ok_or(PayloadError::VersionOrChecksum)?;
-    let is_known = matches!(u16::from_le_bytes(*version), 0..=VERSION_READ_MAX | VERSION_OF_VALKEY);
-    if !is_known || crc64(covered).to_le_bytes() != *crc {
+    if crc64(covered).to_le_bytes() != *crc {
         return Err(PayloadError::VersionOrChecksum);
     }
-    Ok(body)
+    Ok((body, u16::from_le_bytes(*version)))
+}
+
+fn is_new_in_valkey(code: u8, version: u16) -> bool {
+    version >= VERSION_OF_VALKEY && code > TYPE_OF_VALKEY_MAX
+}
+
+/// Why a sound payload cannot be restored and what to do, if this server lacks its type or encoding.
+pub fn lacking_in(payload: &[u8]) -> Option<String> {
+    let (body, version) = open(payload).ok()?;
+    let mut reader = Reader(body);
+    let code = extent::type_byte(&mut reader)?;
+    if extent::is_value(code) && !is_new_in_valkey(code, version) {
+        // JSON that cannot be read is damage, and so is a value that ends before the name of its module.
+        let is_damaged = code == extent::MODULE && Reader(reader.0).length().is_none_or(json::is_json);
+        return lacking_type(code, reader.0)
+            .filter(|_| !is_damaged)
+            .map(|why| format!("{why}. Leave this key out"));
+    }
+    // Under a known version, an unknown type byte is damage.
+    (version > VERSION_OF_NEWEST_TYPES).then(|| {
+        format!(
+            "the encoding {code} of RDB version {version} is newer than this server. Copy the value with the \
+             commands of its type, such as HGETALL and HSET"
+        )
+    })
 }
 
 /// The value in a payload.
 pub fn restore(payload: &[u8]) -> Result<Restored, PayloadError> {
-    let mut reader = Reader(open(payload)?);
-    let value = match extent::type_byte(&mut reader) {
+    let (body, version) = open(payload)?;
+    let mut reader = Reader(body);
+    let value = match extent::type_byte(&mut reader).filter(|code| !is_new_in_valkey(*code, version)) {
         Some(TYPE_STRING) => reader.string().map(Restored::String),
         Some(TYPE_FILTER) => reader.string().filter(|bytes| is_whole(bytes)).map(Restored::Filter),
         Some(extent::MODULE) => {
@@ -383,11 +412,33 @@ mod tests {
             assert!(restore_string(&damaged).is_err(), "byte {at}");
             assert!(restore_string(&payload[..at]).is_err(), "cut at {at}");
         }
-        let mut newer = payload[..payload.len() - FOOTER_BYTES].to_vec();
-        newer.extend_from_slice(&(VERSION_READ_MAX + 1).to_le_bytes());
-        let crc = crc64(&newer);
-        newer.extend_from_slice(&crc.to_le_bytes());
-        assert_eq!(restore_string(&newer), Err(PayloadError::VersionOrChecksum));
+    }
+
+    #[test]
+    fn a_newer_version_is_read_and_an_encoding_that_is_lacking_is_named() {
+        let payload = |body: &[u8], version: u16| {
+            let covered = [body, &version.to_le_bytes()].concat();
+            [&covered[..], &crc64(&covered).to_le_bytes()].concat()
+        };
+        for version in [15, 16, 80, 81] {
+            assert_eq!(restore(&payload(b"\0\x01v", version)), Ok(Restored::String(b"v".to_vec())));
+            assert!(matches!(
+                restore(&payload(b"\x04\x01\x01f\x01v", version)),
+                Ok(Restored::Collection(..))
+            ));
+        }
+        for (body, version, named) in [
+            (&b"\x1d\x01v"[..], 15, Some("the encoding 29 of RDB version 15 is newer")),
+            (b"\x18\0\0\0\0\0\0\0\0\x01\0\x01f\x01v", 81, Some("the encoding 24 of RDB version 81 is newer")),
+            (b"\x1c\0\0", 14, Some("it is an array. Leave this key out")),
+            (b"\x1d\x01v", 11, None),
+            (b"\0\x05v", 15, None),
+        ] {
+            let payload = payload(body, version);
+            assert_eq!(restore(&payload), Err(PayloadError::Format));
+            let why = lacking_in(&payload);
+            assert_eq!(why.as_deref().map(|why| &why[..named.map_or(0, str::len)]), named);
+        }
     }
 
     #[test]

@@ -164,7 +164,10 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     }
     let value = rdb::restore(args.at(3)).map_err(|error| match error {
         PayloadError::VersionOrChecksum => CommandError::Other("DUMP payload version or checksum are wrong"),
-        PayloadError::Format => CommandError::Other("Bad data format"),
+        PayloadError::Format => match rdb::lacking_in(args.at(3)) {
+            Some(why) => CommandError::LackingEncoding(why),
+            None => CommandError::Other("Bad data format"),
+        },
     })?;
     let AttributeOptions { content_type, stale_ms, .. } = options.attributes;
     if !matches!(value, Restored::String(_)) && (stale_ms > 0 || !content_type.is_empty()) {
