@@ -13,6 +13,8 @@ pub(crate) mod rows;
 pub mod standby;
 pub mod sync;
 
+pub use refused::absent_type;
+
 use crate::host::{ClusterView, NodeHealth, ShutdownMode};
 use crate::info::REDIS_VERSION;
 use crate::session::SessionCtx;

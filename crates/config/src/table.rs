@@ -557,7 +557,7 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "aof-load-truncated", Kind::Bool, "yes",
         "Whether Redis's append-only files are loaded if their last command is cut short.").live().redis(),
     Directive::new(Persistence, "skip-unsupported-keys", Kind::Bool, "no",
-        "Whether a node loads Redis's snapshot without the keys that it cannot hold, such as RedisBloom's filters. \
+        "Whether a node loads Redis's files without the keys that it cannot hold, such as RedisBloom's filters. \
          The log names each. With `no`, the node does not start."),
     Directive::new(Persistence, "save", Kind::SavePoints, "",
         "When all data is saved to a snapshot: pairs of seconds since the last save and records written \

@@ -32,7 +32,7 @@ const ABSENT_TYPES: [(&str, &str); 2] = [
 ];
 
 /// The type that an unknown command belongs to, if Redis has it.
-pub(crate) fn absent_type(command: &str) -> Option<&'static str> {
+pub fn absent_type(command: &str) -> Option<&'static str> {
     let has = |names: &str| names.split(' ').any(|name| name.eq_ignore_ascii_case(command));
     ABSENT_TYPES.iter().find(|(_, names)| has(names)).map(|(kind, _)| *kind)
 }

@@ -172,7 +172,7 @@ impl Load {
 fn refusal(path: &Path, why: impl std::fmt::Display) -> AnyError {
     let advice = "Move Redis's files away to start without them; `hypercache import FILE` loads what it can. \
                   If it names keys of a type that HyperCache lacks, `--skip-unsupported-keys yes` starts \
-                  without them; for append-only files, run BGREWRITEAOF in Redis first";
+                  without them";
     format!("{} is not loaded, so this node does not start: {why:#}. {advice}", path.display()).into()
 }
 

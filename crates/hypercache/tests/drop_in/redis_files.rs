@@ -150,8 +150,29 @@ fn unsupported_keys_are_skipped_on_request() {
     again(&mut node).check(&[("GET a", "1"), ("DBSIZE", "1")]);
     has(&node.log(), "skipped the key seen: it is a value of the module type MBbloom--");
 
-    let changed = [rdb, &aof("BF.ADD seen x")].concat();
-    let mut node = start_with(&[("appendonly.aof", &changed)], &["--skip-unsupported-keys", "yes"]);
+    let commands = "BF.ADD seen x;BF.ADD seen y;SET named seen;COPY seen copy DB 1;RENAME seen a;BF.ADD a z;\
+        BF.ADD seen anew;VADD points VALUES 1 1 p;SET points text XX;TS.CREATE series;PEXPIREAT series 9000000000000;\
+        ARSET gone 0 v;DEL gone;RPUSH gone v;BF.LOADCHUNK chunks 1 bytes;BF.ADD chunks x;SELECT 1;SET series 1";
+    let changed: Vec<u8> = rdb.iter().copied().chain(commands.split(';').flat_map(aof)).collect();
+    let mut node = start_with(&[("appendonly.aof", &changed)], &["--skip-unsupported-keys", "no"]);
     node.exits(1);
-    has(&node.log(), "BF.ADD seen: it names a key that was skipped");
+    node.set_flag("--skip-unsupported-keys", "yes");
+    again(&mut node).check(&[
+        ("EXISTS a series chunks", "0"),
+        ("MGET named points", "seen text"),
+        ("BF.MEXISTS seen anew x", "1 0"),
+        ("LRANGE gone 0 -1", "v"),
+        ("TAG.LIST points", ""),
+        ("DBSIZE", "4"),
+        ("SELECT 1", "OK"),
+        ("KEYS *", "series"),
+    ]);
+    for skipped in ["BF.ADD seen", "BF.ADD a", "VADD points", "TS.CREATE series", "BF.LOADCHUNK chunks"] {
+        assert_eq!(node.log().matches(&format!("skipped every {skipped}: ")).count(), 1, "{}", node.log());
+    }
+
+    let unknown = [rdb, &aof("NEWCOMMAND a")].concat();
+    let mut node = start_with(&[("appendonly.aof", &unknown)], &["--skip-unsupported-keys", "yes"]);
+    node.exits(1);
+    has(&node.log(), "NEWCOMMAND a: ERR unknown command");
 }

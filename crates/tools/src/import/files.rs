@@ -122,6 +122,11 @@ impl RedisFiles {
                     Some(format!("{cut}: its last {} bytes are left out", bytes.saturating_sub(offset)));
             }
         }
+        if let Some(skipped) = &sender.import.skipped {
+            let mut connection = TargetConnection::connect(address)?;
+            skipped.end_replay(&mut connection, sender.target.databases);
+            sender.execute(&mut connection)?;
+        }
         if let Some(delay) = import.delay {
             let route = Route { source: address, shard: None, target: address, databases: target.databases };
             let mut scan = RestoreScan::begin(route, delay, Delay::NONE, import.replay.has_field_ttls)?;
@@ -174,6 +179,9 @@ impl Sender<'_> {
 
     fn replay(&mut self, mut reader: AofReader<impl BufRead>, delay: Delay) -> Result<Option<u64>> {
         let mut connection = TargetConnection::connect(self.address)?;
+        if let Some(skipped) = &mut self.import.skipped {
+            skipped.begin_replay(&mut connection, self.target.databases);
+        }
         let mut db = 0;
         let cut_at = loop {
             let (offset, next) = (reader.offset, reader.read()?);
@@ -195,14 +203,9 @@ impl Sender<'_> {
                     }
                     continue;
                 }
-                // BF.ADD would create a filter that lacks the earlier items, and so gives wrong answers.
-                if let Some(skipped) = self.import.skipped.as_ref().filter(|_| name != b"SELECT")
-                    && let Some(key) = words.iter().skip(1).find(|word| skipped.contains(**word))
-                {
-                    self.target.refusals.add(&[&name, key], "it names a key that was skipped");
-                    continue;
+                if !self.import.skipped.as_mut().is_some_and(|it| it.takes(&mut connection, &name, &words)) {
+                    self.import.replay.push(&mut connection, delay, &words, &command);
                 }
-                self.import.replay.push(&mut connection, delay, &words, &command);
                 self.import.replayed += 1;
                 if connection.is_full() {
                     self.execute(&mut connection)?;
@@ -217,7 +220,9 @@ impl Sender<'_> {
         connection.send()?;
         for failed in connection.collect()? {
             ensure!(!failed.is_temporary(), "{} could not execute a command: {}", self.address, failed.error);
-            failed.note(connection.link.name(), &mut self.target.refusals)?;
+            if !self.import.skipped.as_mut().is_some_and(|it| it.explains(&failed)) {
+                failed.note(connection.link.name(), &mut self.target.refusals)?;
+            }
         }
         if let Some(rate) = self.progress.is_due(self.import.replayed) {
             self.progress.say(&format!("{} commands, {rate}", self.import.replayed));

@@ -29,6 +29,7 @@ pub(crate) mod replay;
 mod restore_scan;
 mod scan;
 mod shared;
+mod skipped;
 mod stores;
 pub(crate) mod stream;
 pub(crate) mod target;
@@ -195,8 +196,8 @@ pub(crate) struct Import {
     notes: String,
     /// Keys that were skipped because they had expired.
     expired: u64,
-    /// Set if keys that cannot be read are logged instead of refused: their names.
-    skipped: Option<stdx::hash::BytesSet<Vec<u8>>>,
+    /// Set if keys that cannot be read are logged instead of refused.
+    skipped: Option<skipped::Skipped>,
     /// Commands of append-only files that were sent.
     replayed: u64,
     /// Set if commands will follow the snapshot.
@@ -339,9 +340,10 @@ impl Import {
     }
 
     fn leave_out(&mut self, target: &mut Target, db: usize, key: &[u8], why: &str) {
-        let Some(skipped) = &mut self.skipped else { return target.refusals.add(&[key], why) };
-        tracing::warn!(db, "skipped the key {}", target::refusal_line(&[key], why));
-        skipped.insert(key.to_vec());
+        match &mut self.skipped {
+            Some(skipped) => skipped.add_key(db, key, why),
+            None => target.refusals.add(&[key], why),
+        }
     }
 
     /// The report for the user.
