@@ -21,6 +21,8 @@ pub use self::trainer::{Sample, Samples, Survey, Trainer};
 
 /// Longer strings stay plain: reading one would hold a worker for about a millisecond.
 pub(crate) const STRING_BYTES_MAX: usize = 512 * 1024;
+/// The same for release 0.2.
+pub(crate) const FORMER_STRING_BYTES_MAX: usize = 128 * 1024;
 /// Longer strings are compressed outside their partition's lock, and gain nothing from a dictionary.
 pub(crate) const LONG_BYTES: usize = 64 * 1024;
 /// The limit for hashes and JSON documents, which are also taken apart and rebuilt.

@@ -2,7 +2,7 @@
 
 use crate::collection::Collection;
 use crate::compression::frame::{Form, Plain, Summary};
-use crate::compression::{COLLECTION_BYTES_MAX, STRING_BYTES_MAX};
+use crate::compression::{COLLECTION_BYTES_MAX, FORMER_STRING_BYTES_MAX, STRING_BYTES_MAX};
 use crate::hash::{ExpiringHash, HashRef};
 use crate::json::Document;
 use crate::key_record::{KeyRecord, collection_of, next_field_deadline, of_collection};
@@ -32,6 +32,12 @@ pub(crate) fn form_of(record: &KeyRecord, bytes_min: usize) -> Option<Form> {
         _ => return None,
     };
     (bytes_min..=COLLECTION_BYTES_MAX).contains(&value_bytes(record)).then_some(form)
+}
+
+/// Whether release 0.2 compresses this value too.
+pub(crate) fn is_former_form(record: &KeyRecord, form: Form) -> bool {
+    !matches!(form, Form::SmallExpiringHash | Form::ExpiringHash)
+        && record.stored().len() <= FORMER_STRING_BYTES_MAX
 }
 
 fn value_bytes(record: &KeyRecord) -> usize {

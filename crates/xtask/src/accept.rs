@@ -61,7 +61,7 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     tools::install_clients(root)?;
     frameworks::install(root)?;
     web_clients::install(root)?;
-    if arguments.iter().any(|name| ["all", "upgrade", "nemesis"].contains(name)) {
+    if arguments.iter().any(|name| ["all", "upgrade", "rollback", "nemesis"].contains(name)) {
         released::install(root)?;
     }
     if arguments.iter().any(|name| ["all", "search-speed", "vector-speed"].contains(name)) {

@@ -37,6 +37,7 @@ mod overload;
 mod redis_benchmark;
 mod redis_tests;
 mod restart;
+mod rollback;
 mod search;
 mod severed;
 mod shared_lines;
@@ -200,6 +201,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "upgrade",
         what: "a rolling upgrade from the released server under load",
         run: upgrade::run,
+    },
+    Scenario {
+        name: "rollback",
+        what: "a full cluster goes back to the released server",
+        run: rollback::run,
     },
     Scenario {
         name: "migration",

@@ -264,7 +264,7 @@ fn levels(node: &Node) -> Result<(u64, u64)> {
 }
 
 /// Whether `condition` holds within the timeout.
-fn holds_soon(mut condition: impl FnMut() -> Result<bool>) -> Result<bool> {
+pub(super) fn holds_soon(mut condition: impl FnMut() -> Result<bool>) -> Result<bool> {
     let started = Instant::now();
     while started.elapsed() < TIMEOUT {
         if condition()? {

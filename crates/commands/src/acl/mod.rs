@@ -36,7 +36,7 @@ pub(crate) use commands::ACL;
 pub use found_keys::FoundKeys;
 pub use log::{AclLog, LogContext, Refused};
 pub use password::Digest;
-pub use rule::{RuleError, has_inner_parenthesis};
+pub use rule::{RuleError, has_inner_parenthesis, names_new_command};
 pub use selector::Reason;
 pub use token::without_token;
 pub use user::{DEFAULT_USER, User};

@@ -93,6 +93,17 @@ pub fn has_inner_parenthesis(description: &[u8]) -> bool {
     })
 }
 
+/// Whether a user's description names a command that release 0.2 lacks. That release could not load the user.
+pub fn names_new_command(description: &[u8]) -> bool {
+    const NEW: &str = "ft.aliasadd ft.aliasdel ft.aliaslist ft.aliasupdate ft.alter ft.cursor ft.explain ft.explaincli \
+                       ft.hybrid ft.tagvals placement resync";
+    description.split(|byte| *byte == b' ').any(|rule| {
+        let [b'+' | b'-', name @ ..] = rule.strip_prefix(b"(").unwrap_or(rule) else { return false };
+        let name = name.split(|byte| matches!(byte, b'|' | b')')).next().unwrap_or_default();
+        NEW.split(' ').any(|new| name.eq_ignore_ascii_case(new.as_bytes()))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,21 @@ fn a_pattern_of_a_selector_may_end_in_a_parenthesis_once_all_nodes_read_it() {
 }
 
 #[test]
+fn a_user_may_name_a_new_command_once_no_node_can_be_rolled_back() {
+    let mut cluster = Cluster::settled(Setup { is_upgrading: true, ..Setup::default() });
+    raise(&mut cluster, FeatureLevel::V0_2);
+    let client = cluster.connect(0);
+    let lines = ["+@all -RESYNC", "+placement|list", "(+ft.alter ~a)", "(~a +ft.hybrid)"]
+        .map(|it| format!("ACL SETUSER u {it}"));
+    for line in &lines {
+        assert!(text(&cluster.call(client, line)).starts_with("-TRYAGAIN This command or option"), "{line}");
+    }
+    cluster.check(client, "ACL SETUSER u +@search +ft.search ~placement", "OK");
+    raise(&mut cluster, FeatureLevel::LATEST);
+    lines.iter().for_each(|line| cluster.check(client, line, "OK"));
+}
+
+#[test]
 fn the_commands_of_the_previous_release_work_during_an_upgrade_from_it() {
     let mut cluster = Cluster::settled(Setup { is_upgrading: true, ..Setup::default() });
     raise(&mut cluster, FeatureLevel::V0_2);

@@ -43,6 +43,8 @@ pub struct StoreCompressor {
     uses_lz4: AtomicBool,
     /// Shorter values stay plain. With 0, values are compressed even if they grow.
     pub value_bytes_min: AtomicUsize,
+    /// The node may be rolled back, so what the previous release would keep plain stays plain: it must fit there too.
+    pub is_upgrading: AtomicBool,
     /// By [`Reuse`]: the memory of the hot values, and its limit.
     hot_bytes: CachePadded<[AtomicU64; 2]>,
     hot_bytes_max: [AtomicU64; 2],
@@ -190,6 +192,7 @@ impl Compressor {
                 writes: AtomicU8::new(Writes::Ignored as u8),
                 uses_lz4: AtomicBool::default(),
                 value_bytes_min: AtomicUsize::default(),
+                is_upgrading: AtomicBool::default(),
                 hot_bytes: CachePadded::default(),
                 hot_bytes_max: Default::default(),
                 families: Mutex::default(),

@@ -10,7 +10,7 @@ use crate::compression::{
 use crate::hot_values::HotValues;
 use crate::key_record::KeyRecord;
 use crate::locator::Locator;
-use crate::plain_record::{flatten, form_of};
+use crate::plain_record::{flatten, form_of, is_former_form};
 use crate::segment::mark_of;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -46,7 +46,8 @@ pub(crate) struct Recoder<'a> {
 impl Recoder<'_> {
     /// The form of a plain value that may be compressed.
     pub(crate) fn form_of(&self, record: &KeyRecord) -> Option<Form> {
-        form_of(record, self.store.value_bytes_min.load(Relaxed))
+        let form = form_of(record, self.store.value_bytes_min.load(Relaxed))?;
+        (!self.store.is_upgrading.load(Relaxed) || is_former_form(record, form)).then_some(form)
     }
 
     fn is_worth(&self, plain: &Plain<'_>, stored_len: usize) -> bool {

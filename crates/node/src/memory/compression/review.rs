@@ -2,7 +2,7 @@
 
 use super::work::{Work, reducible_bytes};
 use super::{CRITICAL_FILL, Compression, LOCK_WAIT, Schedule, TIGHT_FILL, share};
-use cluster::{ClusterMap, Role};
+use cluster::{ClusterMap, FeatureLevel, Role};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -48,15 +48,19 @@ pub(super) struct Rules {
     stores: Arc<Stores>,
     /// The share of all partitions that this node has a copy of.
     held_share: f64,
+    is_upgrading: bool,
 }
 
 impl Rules {
-    /// Whether the stores have changed.
+    /// Whether the stores have changed, or an upgrade has become final.
     pub(super) fn follow_map(&mut self, map: &ClusterMap, me: NodeId) -> bool {
         let held = map.assignments.iter().filter(|it| it.role_of(me) != Role::None).count();
         let even_share = (map.members.len().max(1) as f64).recip();
         self.held_share = (held as f64 / map.assignments.len().max(1) as f64).max(even_share);
+        let is_upgrading = map.is_bootstrapped() && map.feature_level() < FeatureLevel::V0_3;
+        let was_upgrading = std::mem::replace(&mut self.is_upgrading, is_upgrading);
         std::mem::replace(&mut self.stores, Arc::clone(map.stores())).version() != map.stores().version()
+            || was_upgrading != is_upgrading
     }
 
     /// Whether anything has changed.
@@ -211,6 +215,7 @@ impl Compression {
         let is_on = mode == Mode::Always || mode == Mode::Auto && fill.is_tight(store.is_on());
         let (is_eager, evicts) = (mode == Mode::Always, rules.evicts_any_of(db) && !self.node.is_standby());
         store.value_bytes_min.store(rules.value_bytes_min, Relaxed);
+        let is_finalized = store.is_upgrading.swap(rules.is_upgrading, Relaxed) && !rules.is_upgrading;
         if !is_on || held.keys == 0 {
             let of_new =
                 if is_eager || fill.stored >= ROOMY_FILL { Writes::Compressed } else { Writes::Plain };
@@ -241,7 +246,7 @@ impl Compression {
             return false;
         }
 
-        if is_new || !is_eager && fill.stored < ROOMY_FILL {
+        if is_new || is_finalized || !is_eager && fill.stored < ROOMY_FILL {
             work.expect_plain_values(partitions);
         }
         self.review_codec(db, work, held);

@@ -22,7 +22,7 @@ use crate::worker::route::redirect::connection_of;
 use crate::worker::route::site::Waiter;
 use crate::worker::route::stores::change_stores;
 use cluster::FeatureLevel;
-use commands::acl::has_inner_parenthesis;
+use commands::acl::{has_inner_parenthesis, names_new_command};
 use commands::agree::{Answer, Subject};
 use commands::table::PlanFn;
 use protocol::{Reply, Version};
@@ -62,9 +62,13 @@ pub(super) fn attempt_agreed(
         return Some(Outcome::Ready);
     }
     let subject = plan.change.subject;
+    let level = worker.env.routing.map.feature_level();
+    let is_too_new = |rules: &[u8]| {
+        level < FeatureLevel::V0_2 && has_inner_parenthesis(rules)
+            || level < FeatureLevel::V0_3 && names_new_command(rules)
+    };
     if subject == Subject::Users
-        && worker.env.routing.map.feature_level() < FeatureLevel::V0_2
-        && plan.change.entries.iter().any(|(_, rules)| rules.as_deref().is_some_and(has_inner_parenthesis))
+        && plan.change.entries.iter().any(|(_, rules)| rules.as_deref().is_some_and(is_too_new))
     {
         Reply::new(out, meta.version).error(TOO_NEW);
         return Some(Outcome::Ready);
