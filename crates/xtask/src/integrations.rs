@@ -70,7 +70,8 @@ fn test_python(root: &Path, server: &str) -> Result<()> {
         run(dir, &python, &[&["-m", "pip"], arguments, &["--quiet", "--no-index", "--no-deps"]].concat())
     };
     pip(&["wheel", "--no-build-isolation", &text(&root.join(PYTHON))])?;
-    pip(&["install", "--target", "installed", &text(&built(dir, "whl")?)])?;
+    // By its name, as a requirements file asks for it.
+    pip(&["install", "--target", "installed", "--find-links", ".", "hypercache-python"])?;
     let mut tests = with_cluster(root, server, &root.join(PYTHON).join("tests"));
     run_command(tests.env("PYTHONPATH", dir.join("installed")).args([&python, "-m", "unittest"])).map(drop)
 }
