@@ -44,6 +44,8 @@ pub struct Options {
     pub machines: bool,
     /// The round trip that is added to the links between nodes. Gossip stays direct.
     pub round_trip: Duration,
+    /// The number of zones, which the nodes are in by turns; 0 for none.
+    pub zones: usize,
 }
 
 impl Options {
@@ -56,6 +58,7 @@ impl Options {
             hosts: Vec::new(),
             machines: false,
             round_trip: Duration::ZERO,
+            zones: 0,
         }
     }
 
@@ -295,6 +298,9 @@ impl Cluster {
             let proxy = host.map_or_else(start, |host| host.run(start))?;
             command.extend(["--advertise-http-port".to_owned(), proxy.address.port().to_string()]);
             self.proxies.push(proxy);
+        }
+        if let Some(zone) = self.nodes.len().checked_rem(self.options.zones) {
+            command.extend(["--zone".to_owned(), format!("zone-{zone}")]);
         }
         command.extend(self.options.flags.iter().cloned());
         let address = NodeAddress { name, resp: at(resp), http: at(http) };

@@ -34,9 +34,10 @@ pub(super) fn configure(nodes: cluster::Options, options: &Options, seed: u64) -
         flags.push(("--pipeline-order", "strict"));
     }
     let round_trip = Duration::from_millis(options.has("distance").into());
+    let zones = if options.has("zones") { 2 } else { 0 };
     flags
         .iter()
-        .fold(cluster::Options { round_trip, ..nodes }, |nodes, (name, value)| nodes.flag(name, value))
+        .fold(cluster::Options { round_trip, zones, ..nodes }, |nodes, (name, value)| nodes.flag(name, value))
 }
 
 /// Whether any fault may lose acknowledged writes.
