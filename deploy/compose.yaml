@@ -1,4 +1,4 @@
-# Three nodes, Prometheus and Grafana on one machine. See docs/kubernetes.md, "Docker Compose".
+# Three nodes, Prometheus and Grafana on one machine. See docs/operate/kubernetes.md, "Docker Compose".
 name: hypercache
 
 x-node: &node

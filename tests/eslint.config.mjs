@@ -20,5 +20,5 @@ export default [
     files: ["**/*.{ts,mts}", "integrations/nextjs/tests/apps/**/*.js"],
   })),
   { files: ["{tests,integrations}/**/*.{js,mjs}"], languageOptions: { globals: globals.nodeBuiltin } },
-  { files: ["**/dashboard/**/*.{js,mjs}"], languageOptions: { globals: globals.browser } },
+  { files: ["**/{dashboard,manual,theme}/**/*.{js,mjs}"], languageOptions: { globals: globals.browser } },
 ];

@@ -1,4 +1,4 @@
-"""Runs the set-ups of docs/clients.md, as they are written there, while their node is killed or hangs.
+"""Runs the set-ups of docs/use/clients.md, as they are written there, while their node is killed or hangs.
 
 Each must write without an error, and into the store of its user: before the failure, after it, and from a
 process that starts while the node is down. `cargo xtask setup` installs the libraries.
@@ -79,7 +79,7 @@ CLIENTS = {
 
 
 def example(heading):
-    section = (ROOT / "docs/clients.md").read_text().split(f"### {heading}\n")[1]
+    section = (ROOT / "docs/use/clients.md").read_text().split(f"### {heading}\n")[1]
     return re.search(r"```\w+\n(.*?)```", section, re.DOTALL)[1]
 
 

@@ -2,7 +2,7 @@
 //!
 //! Run with `cargo bench -p hypercache-cluster --bench scale`. The gossip columns are in simulated time; the others are
 //! CPU time of one node. A third of the nodes dies at once. Gossip then has to notify all the others, and one
-//! map change has to give a primary to every partition with a surviving copy. Results: `docs/scale.md`.
+//! map change has to give a primary to every partition with a surviving copy. Results: `docs/internals/scale.md`.
 #![allow(clippy::print_stdout, reason = "a table is what this program is for")]
 
 use cluster::gossip::{Config, Event, Gossip, Identity, Nonces, Outputs};

@@ -1,4 +1,4 @@
-//! Placement by measured bytes and requests, where every node has a `maxmemory` (`docs/design/0020-memory-in-a-cluster.md`).
+//! Placement by measured bytes and requests, where every node has a `maxmemory` (`docs/internals/design/0020-memory-in-a-cluster.md`).
 //!
 //! The ring counts partitions. While that fills all nodes alike, nothing happens here. Otherwise the leader
 //! proposes other homes, and the planner moves the partitions there as it would for the ring.

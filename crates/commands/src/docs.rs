@@ -1,4 +1,4 @@
-//! The command reference as Markdown, derived from the table; `docs/commands.md` is kept equal to it by a
+//! The command reference as Markdown, derived from the table; `docs/reference/commands.md` is kept equal to it by a
 //! test, which also writes it anew when `HYPERCACHE_UPDATE_DOCS` is set.
 
 use crate::syntax::syntax;
@@ -34,7 +34,7 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Connection,
         "CLIENT TRACKING works through any node for every key: a client gets invalidations for writes through any node, \
-        and must drop its entries if it may have missed one ([how](design/0013-tracking.md)). REDIRECT names a \
+        and must drop its entries if it may have missed one ([how](../internals/design/0013-tracking.md)). REDIRECT names a \
         connection of any node.\n\n\
         CLIENT LIST and CLIENT KILL take the filters of Valkey 9.1 and choose the connections of all nodes that match \
         all of them. MAXAGE and IDLE are minimums in seconds. `CAPA r` matches clients that \
@@ -56,7 +56,7 @@ const NOTES: &[(Group, &str)] = &[
         or with key prefixes up to the first colon and their total bytes; the empty prefix stands for keys without a \
         colon. Each node scans 6,400 of its keys a second, and reports its last complete scan.\n\n\
         SWAPDB copies keys only during an upgrade, or if just one of the two is persisted; then at most 512 MiB in each partition. FAILOVER \
-        switches to a [standby](second-site.md#switch-sites). Loading modules is refused. \
+        switches to a [standby](../operate/second-site.md#switch-sites). Loading modules is refused. \
         DEBUG has HELP, OBJECT and SLEEP, if \
         `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of \
         clients of the node that \
@@ -72,9 +72,9 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Scripting,
         "A script or function may use any key at any time, declared or not, and KEYS, SCAN, DBSIZE and their like. It ends, or is \
-        undone whole ([guarantees](guarantees.md)). It is quickest where all its keys share a hash tag or a \
-        [prefix rule](stores.md#prefix-rules). Else, and after 10 ms, it locks the \
-        keys that it touches and runs [between the turns of other clients](design/0012-lua.md#scripts-that-take-long), for a minute at most. \
+        undone whole ([guarantees](../use/guarantees.md)). It is quickest where all its keys share a hash tag or a \
+        [prefix rule](../use/queues.md#prefix-rules). Else, and after 10 ms, it locks the \
+        keys that it touches and runs [between the turns of other clients](../internals/design/0012-lua.md#scripts-that-take-long), for a minute at most. \
         Clients that need one of these keys wait, and get `BUSY` once it has run for `busy-reply-threshold`. SCRIPT KILL and FUNCTION KILL end it from any node, \
         also if it has written, and it leaves no trace.\n\n\
         The global `server` is another name for `redis`, as in Valkey. `os.clock()` returns the CPU seconds \
@@ -96,7 +96,7 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Transactions,
         "The keys of a transaction, and those that it watches, may be on any nodes: no client sees a part of it, and after a failure it has \
-        happened wholly or not at all ([guarantees](guarantees.md)). Commands without keys (PUBLISH, HELLO, CONFIG ...) keep their place \
+        happened wholly or not at all ([guarantees](../use/guarantees.md)). Commands without keys (PUBLISH, HELLO, CONFIG ...) keep their place \
         among the others; a script or function that one of them loads is known to the commands queued after it.",
     ),
     (
@@ -105,12 +105,15 @@ const NOTES: &[(Group, &str)] = &[
         them from one server to the other. PFCOUNT does not write the count into the sketch, as Redis does to cache it, and \
         uses one that it finds there. PFSELFTEST tests less than Redis's.",
     ),
-    (Group::Search, "[Search](search.md) has fields, queries and limits."),
-    (Group::Json, "The commands of RedisJSON, with its versions. [JSON](json.md) has paths and limits."),
+    (Group::Search, "[Search](../use/search.md) has fields, queries and limits."),
+    (
+        Group::Json,
+        "The commands of RedisJSON, with its versions. [JSON](../use/json.md) has paths and limits.",
+    ),
     (
         Group::Bloom,
         "A filter takes at most 512 MiB and 1,024 sub-filters. SCANDUMP and LOADCHUNK have our own format \
-        ([bytes](formats/bloom.md)), as DUMP and RESTORE have: they do not exchange filters with RedisBloom, which uses \
+        ([bytes](../internals/formats/bloom.md)), as DUMP and RESTORE have: they do not exchange filters with RedisBloom, which uses \
         another hash. Pieces are loaded in the order in which they were dumped, and until the last one most commands \
         answer \
         that the filter is being loaded.",
@@ -120,7 +123,7 @@ const NOTES: &[(Group, &str)] = &[
         "Buckets have four slots each and fingerprints the bits that the rate of false positives needs: BUCKETSIZE only \
         decides this rate, the one that RedisBloom has with it (2/255 for each slot), MAXITERATIONS is checked and has no \
         effect, and `CF.INFO` shows the actual values. The capacity is not rounded to a power of two. A filter takes at most 512 MiB. \
-        The pieces of SCANDUMP are as with Bloom filters ([bytes](formats/cuckoo.md)).",
+        The pieces of SCANDUMP are as with Bloom filters ([bytes](../internals/formats/cuckoo.md)).",
     ),
 ];
 
@@ -130,7 +133,7 @@ const HEADER: &str = "# Commands\n\n\
     introduced the command. What is in `[ ]` may be left out, `< | >` is a choice, and `...` repeats what is before it, a group in `{ }` as a \
     whole. *Runs* says where:\n\n\
     - **primary**: at the primary of its key;\n\
-    - **primaries**: its keys may belong to any nodes, and it is still atomic ([guarantees](guarantees.md));\n\
+    - **primaries**: its keys may belong to any nodes, and it is still atomic ([guarantees](../use/guarantees.md));\n\
     - **cluster**: on every partition or node, the replies merged into one;\n\
     - **node**: on the node that the client is connected to.\n";
 

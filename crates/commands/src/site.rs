@@ -1,7 +1,7 @@
 //! What a cluster has agreed on about itself as a whole: whom it follows, and its scheduled backups.
 //!
 //! Commands and the machines of the crate `site` change it only through the methods here, by compare-and-set in Raft.
-//! `docs/formats/raft-log.md` describes the stored form, and `docs/design/0032-followers.md` the reasons.
+//! `docs/internals/formats/raft-log.md` describes the stored form, and `docs/internals/design/0032-followers.md` the reasons.
 
 mod lineage;
 mod peers;

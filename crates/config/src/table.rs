@@ -1,7 +1,7 @@
 //! The table of directives: the name, kind, default, unit and documentation of every setting.
 //!
 //! The TOML file, the environment, flags, CONFIG GET/SET, `hypercache config show` and
-//! `docs/configuration.md` all derive from these rows, so they cannot disagree. A new directive is one row
+//! `docs/reference/configuration.md` all derive from these rows, so they cannot disagree. A new directive is one row
 //! here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives);
 //! [`index_of`] makes a misspelt name there a compile-time error.
 
@@ -261,7 +261,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "Number of databases that this node's clients and scripts can select. Keys in higher ones are still \
          kept, replicated and backed up, until FLUSHALL.").redis(),
     Directive::new(Node, "store", Kind::Secret, "",
-        "[Stores](stores.md#in-the-configuration-file) that the node creates when it starts, each as the \
+        "[Stores](../use/stores.md#in-the-configuration-file) that the node creates when it starts, each as the \
          arguments of STORE CREATE: an array in the file, repeatable as a flag. STORE INFO shows what is in \
          force."),
     Directive::new(Node, "daemonize", Kind::Bool, "no",
@@ -283,7 +283,7 @@ pub const DIRECTIVES: &[Directive] = &[
          it opens none, as in Redis.").redis(),
     Directive::new(Network, "http-port", Kind::Port, "8080",
         "TCP port for the HTTP API, the dashboard, metrics and the links between nodes. 0 takes any free port. \
-         If it is not set and the default is taken, the node [chooses another](deployment.md#several-nodes-on-one-host)."),
+         If it is not set and the default is taken, the node [chooses another](../operate/deployment.md#several-nodes-on-one-host)."),
     Directive::new(Network, "gossip-port", Kind::Port, "7946",
         "UDP port for membership gossip. 0 takes any free port. If it is not set and the default is taken, the node chooses another."),
     Directive::new(Network, "tls-port", Kind::Port, "0",
@@ -327,7 +327,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "Initial ACL users, each as `NAME RULE ...` of ACL SETUSER. An array in the file, repeatable as a \
          flag. Cannot be combined with aclfile. CONFIG GET never shows it."),
     Directive::new(Network, "rename-command", Kind::Secret, "",
-        "Commands with [other names](security.md#rename-or-disable-commands), each as `COMMAND NAME`; an \
+        "Commands with [other names](../operate/security.md#rename-or-disable-commands), each as `COMMAND NAME`; an \
          empty name disables it. An array in the file, repeatable as a flag. CONFIG GET never shows it."),
     Directive::new(Network, "aclfile", Kind::Path, "",
         "File of initial ACL users, in Redis's format. ACL LOAD reads it again and ACL SAVE writes it. The \
@@ -547,7 +547,7 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "appendfsync", Kind::Enum(&["always", "everysec", "no"]), "everysec",
         "When the log is synced to disk. `always` syncs before a write is acknowledged (concurrent writes \
          share one sync), `everysec` once a second, and `no` leaves it to the kernel. That decides [what a \
-         crash can lose](persistence.md).").redis(),
+         crash can lose](../operate/persistence.md).").redis(),
     Directive::new(Persistence, "appenddirname", Kind::Name, "appendonlydir",
         "Directory of the log and of its snapshots, within `dir`.").redis(),
     Directive::new(Persistence, "dbfilename", Kind::Path, "dump.rdb",
@@ -579,11 +579,11 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "backup-location", Kind::Text, "",
         "Where scheduled backups go: `s3://BUCKET/PREFIX`, or a directory that all nodes share, beginning with `/` or `~/`."),
     Directive::new(Persistence, "backup-keep", Kind::Number { min: 0, max: 100_000 }, "7",
-        "How many scheduled backups stay, beside [the last before a loss](persistence.md#retention). 0 keeps all.").live(),
+        "How many scheduled backups stay, beside [the last before a loss](../operate/backups.md#retention). 0 keeps all.").live(),
     Directive::new(Persistence, "backup-s3-endpoint", Kind::Text, "", "The URL of the S3 server. Empty means AWS."),
     Directive::new(Persistence, "backup-s3-region", Kind::Name, "us-east-1", "The region of the bucket."),
     Directive::new(Persistence, "backup-s3-credentials", Kind::Enum(crate::s3::CREDENTIALS), "keys",
-        "Whether requests to S3 are signed with the given keys, or with those of [a role](persistence.md#s3)."),
+        "Whether requests to S3 are signed with the given keys, or with those of [a role](../operate/backups.md#s3)."),
     Directive::new(Persistence, "backup-s3-access-key", Kind::Secret, "", "The access key id for S3."),
     Directive::new(Persistence, "backup-s3-secret-key", Kind::Secret, "", "The secret key for S3. CONFIG GET never shows it."),
     Directive::new(Persistence, "backup-s3-session-token", Kind::Secret, "", "The session token, if the keys for S3 are temporary."),

@@ -291,9 +291,9 @@ fn the_documented_file_is_valid_and_complete() {
 
 #[test]
 fn the_documentation_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     let kept = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(kept == markdown(), "run: hypercache config docs > docs/configuration.md");
+    assert!(kept == markdown(), "run: hypercache config docs > docs/reference/configuration.md");
 }
 
 #[test]

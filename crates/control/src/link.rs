@@ -22,7 +22,7 @@
 //!
 //! A node with `tls-cluster yes` dials only encrypted links and answers 426 to plain ones. A dialer that gets
 //! 426 redials with encryption, which every node accepts. So the nodes of a cluster can be switched one by
-//! one ([why](../../../docs/design/0018-encrypted-links.md)).
+//! one ([why](../../../docs/internals/design/0018-encrypted-links.md)).
 
 mod accept;
 mod dial;
@@ -417,7 +417,7 @@ impl Links {
     fn refuse_unsupported(&self, node: NodeId, incarnation: u64) -> String {
         let reason = format!(
             "node {} is refused: its build is too old for a rolling upgrade to this release. Upgrade all nodes to 0.2.0 \
-             (feature level 8) first, or stop all nodes and start them with this release. See docs/upgrading.md",
+             (feature level 8) first, or stop all nodes and start them with this release. See docs/operate/upgrading.md",
             hex::node(node)
         );
         self.warn_once(node, incarnation, reason)

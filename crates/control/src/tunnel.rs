@@ -1,4 +1,4 @@
-//! Links go through a third node while the direct path between two nodes is broken (`docs/design/0036-tunnels.md`).
+//! Links go through a third node while the direct path between two nodes is broken (`docs/internals/design/0036-tunnels.md`).
 //!
 //! The third node only copies bytes. The link within has its own handshake and encryption, so Raft, leases,
 //! replication and forwarding notice nothing but one reconnect. Each node decides for the links that it dials.

@@ -9,7 +9,7 @@
 //! Without `appendonly` there is no journal, and each snapshot is a directory of its own.
 //!
 //! The `persistence` crate owns the file formats and crash recovery. This one has the threads, the
-//! directives, and the interface to the cluster. See docs/design/0009 (files) and 0008 (journal and cluster).
+//! directives, and the interface to the cluster. See docs/internals/design/0009 (files) and 0008 (journal and cluster).
 //!
 //! Must not know sockets or Raft.
 

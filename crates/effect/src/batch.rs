@@ -1,4 +1,4 @@
-//! A batch: consecutive records of one partition under one CRC32C. Format: `docs/formats/effects.md`.
+//! A batch: consecutive records of one partition under one CRC32C. Format: `docs/internals/formats/effects.md`.
 //!
 //! The checksum covers everything after itself, the length included, so that no single flipped bit goes
 //! unnoticed. Decoding checks the checksum and the frame of every record before it hands out the first;
@@ -155,7 +155,7 @@ mod tests {
         Seq { epoch: Epoch(epoch), counter }
     }
 
-    /// The example of `docs/formats/effects.md`.
+    /// The example of `docs/internals/formats/effects.md`.
     #[test]
     fn bytes_are_as_documented() {
         let records = [Record::new(seq(3, 300), b"\x09\0"), Record::new(seq(4, 301), b"\x04\0\x01k")];

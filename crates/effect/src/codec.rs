@@ -1,4 +1,4 @@
-//! One effect as bytes: a tag, the database, then what the tag says. Format: `docs/formats/effects.md`.
+//! One effect as bytes: a tag, the database, then what the tag says. Format: `docs/internals/formats/effects.md`.
 //!
 //! Optional and enumerated fields (an expiry time, a cause) are in the tag rather than in a byte of their
 //! own. An unknown tag is corruption: a node never applies what it does not understand.
@@ -420,7 +420,7 @@ mod tests {
         assert_eq!(decode(&bytes[..bytes.len() - 1]).skip_set_string(), None);
     }
 
-    /// The examples of `docs/formats/effects.md`: a change here is a change of the format.
+    /// The examples of `docs/internals/formats/effects.md`: a change here is a change of the format.
     #[test]
     fn bytes_are_as_documented() {
         check(Effect::SetString { db: 0, key: b"k", value: b"hi", expire_at: None }, b"\x01\0\x01k\x02hi");

@@ -1,4 +1,4 @@
-//! What logs say about cuts (`docs/design/0031-cuts.md`).
+//! What logs say about cuts (`docs/internals/design/0031-cuts.md`).
 
 use crate::{Effect, Metadata, decode};
 

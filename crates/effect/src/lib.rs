@@ -8,7 +8,7 @@
 //!
 //! One atomic write makes one [`Record`]: its effects, encoded as they were emitted, and its [`stdx::Seq`].
 //! Consecutive records of one partition are sent and stored as a batch under one checksum. The format is in
-//! `docs/formats/effects.md`.
+//! `docs/internals/formats/effects.md`.
 
 mod attributes;
 mod batch;

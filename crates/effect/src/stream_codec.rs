@@ -1,4 +1,4 @@
-//! The encoding of stream changes: type, key, then the change's fields. Format: `docs/formats/effects.md`.
+//! The encoding of stream changes: type, key, then the change's fields. Format: `docs/internals/formats/effects.md`.
 
 use crate::items::Item;
 use crate::varint::{Reader, write_bytes, write_varint};
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
     use crate::{Delivery, Effect, RecordBuilder, Release};
 
-    /// The bytes are those of `docs/formats/effects.md`, in both directions.
+    /// The bytes are those of `docs/internals/formats/effects.md`, in both directions.
     #[track_caller]
     fn check(change: StreamChange<'_>, bytes: &[u8]) {
         let effect = Effect::ChangeStream { db: 0, key: b"k", change };

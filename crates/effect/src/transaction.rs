@@ -83,7 +83,7 @@ impl<'a> TransactionRecord<'a> {
 mod tests {
     use super::*;
 
-    /// The examples of `docs/formats/effects.md`.
+    /// The examples of `docs/internals/formats/effects.md`.
     #[test]
     fn bytes_are_as_documented() {
         for (prepared, publication, bytes) in [

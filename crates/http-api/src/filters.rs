@@ -1,7 +1,7 @@
 //! `GET /api/filter/stats`: the filters of this node, and what comparing digests of partitions has spared.
 //!
 //! `stats` has the fields: `size`, `capacity`, `load_factor`, `memory_usage`. Here
-//! they total all filter keys: no filter fronts the store ([why](../../../docs/design/0010-digests.md)).
+//! they total all filter keys: no filter fronts the store ([why](../../../docs/internals/design/0010-digests.md)).
 
 use super::Server;
 use super::figures::FilterFigures;

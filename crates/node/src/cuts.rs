@@ -1,4 +1,4 @@
-//! Cuts: places in the logs of all partitions at which every transaction is whole (`docs/design/0031-cuts.md`).
+//! Cuts: places in the logs of all partitions at which every transaction is whole (`docs/internals/design/0031-cuts.md`).
 //!
 //! Each partition has a log of its own, so a recovery, a save or a follower could otherwise end with half of a
 //! transaction. The [`clock`] numbers short periods, and never falls behind that of a node it hears from. Every record

@@ -1,4 +1,4 @@
-//! Followers and backups: copies of the whole cluster, for someone outside it (`docs/design/0032-followers.md`).
+//! Followers and backups: copies of the whole cluster, for someone outside it (`docs/internals/design/0032-followers.md`).
 //!
 //! A *follower* is a Redis replica or a standby cluster. The copies within a cluster are replicas, and belong to the
 //! crate `replication`.

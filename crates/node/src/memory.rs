@@ -1,7 +1,7 @@
 //! Memory: how a node stays within `maxmemory`, and each store within its own limit.
 //!
 //! The aim is that a cluster evicts and refuses as one Redis of its total size would
-//! (`docs/design/0020-memory-in-a-cluster.md`). Before a write, a worker compares what is in use with the limits. If
+//! (`docs/internals/design/0020-memory-in-a-cluster.md`). Before a write, a worker compares what is in use with the limits. If
 //! that is too much, it first compresses, then evicts, and only then refuses.
 //!
 //! | part | job |

@@ -1,4 +1,4 @@
-//! Search in a cluster: keeps this node's indexes current, and spreads queries (`docs/design/0034-search.md`).
+//! Search in a cluster: keeps this node's indexes current, and spreads queries (`docs/internals/design/0034-search.md`).
 //!
 //! The cluster map defines the indexes, and each node builds its own from the keys that it holds. A write only notes
 //! its key. A [`LiveIndex`] reads such keys later, but before any query that must see them.

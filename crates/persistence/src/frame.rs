@@ -1,4 +1,4 @@
-//! A frame: what the log and the snapshots are made of. Format: `docs/formats/append-only-log.md`.
+//! A frame: what the log and the snapshots are made of. Format: `docs/internals/formats/append-only-log.md`.
 //!
 //! The header has its own checksum, separate from the payload's. So for a damaged payload the partition and
 //! the next frame's offset are still known, and one partition is refused instead of all. Checksums start from
@@ -194,7 +194,7 @@ mod tests {
         assert_eq!(known.count(), 16);
     }
 
-    /// The example of `docs/formats/append-only-log.md`.
+    /// The example of `docs/internals/formats/append-only-log.md`.
     #[test]
     fn bytes_are_as_documented() {
         let seed = Seed::of_log(0xfeed);

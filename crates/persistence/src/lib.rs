@@ -18,7 +18,7 @@
 //!
 //! Rules: a torn tail is cut; other damage is refused with its file, offset and, if known, partition. A
 //! failed sync is never retried and fails the log permanently. A file is removed only once a durable manifest
-//! does not need it. Formats: `docs/formats/append-only-log.md`, `docs/formats/snapshot.md`.
+//! does not need it. Formats: `docs/internals/formats/append-only-log.md`, `docs/internals/formats/snapshot.md`.
 //!
 //! Must not know: values, keys, commands, what effects or the caller's states mean, threads, clocks.
 

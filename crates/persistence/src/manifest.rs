@@ -128,7 +128,7 @@ mod tests {
         Manifest { log_id: 0xfeed, first_segment: 9, snapshots: vec![entry(7, 12), entry(6, 9)] }
     }
 
-    /// The example of `docs/formats/snapshot.md`.
+    /// The example of `docs/internals/formats/snapshot.md`.
     #[test]
     fn text_is_as_documented() {
         let text = "hypercache manifest 1\nlog 000000000000feed\nfirst-segment 9\n\

@@ -6,7 +6,7 @@
 //! alone would not do: a partition can be emptied, resynced or dropped without one.
 //!
 //! The file takes effect only once a manifest names it ([`Snapshots::commit`]). Format:
-//! `docs/formats/snapshot.md`.
+//! `docs/internals/formats/snapshot.md`.
 
 mod format;
 mod manager;

@@ -1,4 +1,4 @@
-//! Writes backups: RDB files with additions that Redis skips. See `docs/formats/backup.md`.
+//! Writes backups: RDB files with additions that Redis skips. See `docs/internals/formats/backup.md`.
 
 use super::collections::{HASH, HASH_EXPIRING, HASH_OF_VALKEY, LIST, SET, ZSET_2, dump_for_valkey, string};
 use super::file::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};

@@ -1,4 +1,4 @@
-//! What a primary is told beside the arguments of a request, as rows of a [`Partial`] (`docs/formats/links.md`).
+//! What a primary is told beside the arguments of a request, as rows of a [`Partial`] (`docs/internals/formats/links.md`).
 //!
 //! Release 0.2.0 keeps its statistics in the sums, and passes rows on unread. So while a cluster is upgraded, the nodes of
 //! each release score by their own documents together.

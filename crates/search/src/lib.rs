@@ -1,4 +1,4 @@
-//! Secondary indexes: schemas, queries, text and vector search (`docs/design/0034-search.md`).
+//! Secondary indexes: schemas, queries, text and vector search (`docs/internals/design/0034-search.md`).
 //!
 //! For each `FT.CREATE`, a node has one [`Index`] over all its partitions. Each primary runs a [`Request`] on its
 //! [`Share`] of them, and the client's node merges the [`Partial`] results into the reply. Must not know the store,

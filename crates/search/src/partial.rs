@@ -1,4 +1,4 @@
-//! What one primary has found, and its form between nodes (`docs/formats/links.md`).
+//! What one primary has found, and its form between nodes (`docs/internals/formats/links.md`).
 
 use crate::cell::{Cell, Row};
 use crate::pace::Pace;

@@ -15,7 +15,7 @@ use stdx::Mono;
 const CLIENTS: usize = 4;
 const ACCOUNTS: u64 = 6;
 const OUTAGES: usize = 2;
-/// What `docs/persistence.md` says that a power loss may cost under `appendfsync everysec`.
+/// What `docs/operate/persistence.md` says that a power loss may cost under `appendfsync everysec`.
 const WINDOW: Duration = Duration::from_secs(2);
 const WORK_MAX: Duration = Duration::from_secs(3);
 const THINK_TIME_MAX: Duration = Duration::from_millis(30);

@@ -17,7 +17,7 @@
 //! their own cluster, so its routing, transactions and replication apply to them too.
 //!
 //! One rule holds throughout: keys are deleted only for a complete replacement that descends from them, or on an
-//! operator's word (`verdict`). `docs/design/0032-followers.md` has the reasons.
+//! operator's word (`verdict`). `docs/internals/design/0032-followers.md` has the reasons.
 //!
 //! Left out: the source's side of the stream, which is `node::followers::worker::feed`.
 

@@ -4,7 +4,7 @@
 //! without the seed. The nodes of a cluster share one secret seed, so that a key has the same place in every
 //! copy of its partition. The tail is read as overlapping words rather than copied, so a key of up to sixteen
 //! bytes costs two products and no call. Cuckoo filters use their own fixed seed and depend on every bit, so
-//! changing this function needs a new filter format (docs/formats/cuckoo.md).
+//! changing this function needs a new filter format (docs/internals/formats/cuckoo.md).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};

@@ -7,7 +7,7 @@
 //! There are no size classes: a block takes its bytes and one more, and freed neighbours merge into one hole
 //! that any size can use (`blocks`). Each span has its own lock, for which no thread waits (`span`). A thread
 //! stays with a span while that has room, and fills holes before it touches new memory (`spans`). What holes
-//! remain, an [`Evacuation`] removes. See `docs/design/0026-data-heap.md`.
+//! remain, an [`Evacuation`] removes. See `docs/internals/design/0026-data-heap.md`.
 //!
 //! There is one heap per process. What a block [counts as](block_bytes) depends only on its size, so
 //! accounting is the same in every run.

@@ -1,4 +1,4 @@
-//! Prefix rules: the beginning of a key's name acts as a hash tag. See `docs/design/0038-prefix-rules.md`.
+//! Prefix rules: the beginning of a key's name acts as a hash tag. See `docs/internals/design/0038-prefix-rules.md`.
 
 use crate::crc16::{SLOTS, crc16, hash_tag};
 use crate::{PartitionId, Slot};

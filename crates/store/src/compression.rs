@@ -1,4 +1,4 @@
-//! Compression of values with dictionaries that are trained on their neighbours (`docs/design/0033-compression.md`).
+//! Compression of values with dictionaries that are trained on their neighbours (`docs/internals/design/0033-compression.md`).
 //!
 //! It is private to each copy: no effect, digest or file has a compressed byte. This module has what the
 //! partitions of a node share, and knows no records; `database::compression` applies it to them.

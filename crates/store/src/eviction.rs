@@ -22,7 +22,7 @@
 //! A tracked key takes eight bytes of queue and about three of ghost; sampling policies take nothing. Without
 //! a policy nothing is stored or reported. One eviction examines at most 32 keys. Left out: admission (a
 //! write is never refused in favour of older keys, because Redis clients expect to read what they wrote), and
-//! value sizes under any rule but `gdsf`. Reasons and measurements: `docs/design/0007-eviction.md`.
+//! value sizes under any rule but `gdsf`. Reasons and measurements: `docs/internals/design/0007-eviction.md`.
 
 mod access_clock;
 mod census;

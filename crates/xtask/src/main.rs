@@ -64,7 +64,7 @@ usage: cargo xtask COMMAND
   bench latency|http|lua|memory|standby|follower|capacity|compression|vectors|search
                              the acceptance runs that are benches
   bench peers [PART..] [--all] [--short] [--binary PATH] [--print-only] [--help]
-                             memory, CPU time and stalls beside Valkey and Redis; writes docs/performance.md
+                             memory, CPU time and stalls beside Valkey and Redis; writes docs/internals/performance.md
   bench hitratio [--short] [--cluster] [--trace NAME..] [--share SHARE..] [--policy NAME..]
                              hit ratios of recorded traces, beside Redis and simulators
   bench durability [set] [recovery] [snapshot] [--short] [--rounds N]

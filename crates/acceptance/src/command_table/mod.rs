@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 /// Fewer would mean that COMMAND was misread.
 const COMPARED_MIN: f64 = 440.0;
 
-/// Commands, and the facts in which they differ on purpose. `docs/compatibility.md` gives the reasons.
+/// Commands, and the facts in which they differ on purpose. `docs/internals/differences.md` gives the reasons.
 const KEPT: &[(&[&str], &[&str])] = &[
     (&["hotkeys"], &["arity -1", "arity -2", "category @admin", "category @dangerous"]),
     (&["hotkeys"], &["flag admin", "flag loading", "flag noscript", "flag stale"]),

@@ -1,7 +1,7 @@
 //! Intended differences, each with its name and a count of occurrences.
 //!
 //! HyperCache is a cluster, which Redis alone is not, and it does not copy Redis's mistakes.
-//! Every rule stands in `docs/compatibility.md` with its reason; what no rule explains fails the run.
+//! Every rule stands in `docs/internals/differences.md` with its reason; what no rule explains fails the run.
 
 use super::checks::{Check, check_of};
 use super::compare::{Verdict, sorted};
@@ -10,7 +10,7 @@ use super::value::Value;
 
 /// An allowed difference.
 pub(super) struct Rule {
-    /// Its name in `docs/compatibility.md`.
+    /// Its name in `docs/internals/differences.md`.
     pub(super) name: &'static str,
     /// Whether the servers' data differs afterwards, so that the rest of the program cannot be compared.
     parts: bool,
@@ -386,7 +386,7 @@ impl Rules {
 mod tests {
     use super::*;
 
-    const DOCUMENT: &str = include_str!("../../../../docs/compatibility.md");
+    const DOCUMENT: &str = include_str!("../../../../docs/internals/differences.md");
 
     #[test]
     fn every_rule_is_documented() {

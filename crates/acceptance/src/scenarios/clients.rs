@@ -54,7 +54,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         .arg(context.root.join("tests/clients/failover.py"))
         .arg(&context.binary)
         .output()?;
-    judge(&mut report, "the set-ups of docs/clients.md", &nodes[0], &set_ups);
+    judge(&mut report, "the set-ups of docs/use/clients.md", &nodes[0], &set_ups);
     Ok(report)
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the results: one generated block of `docs/performance.md` for each part, the plot, and the README.
+//! Keeps the results: one generated block of `docs/internals/performance.md` for each part, the plot, and the README.
 //!
 //! Each block says in a comment when and where it was measured. The block `setup` shows these to the reader,
 //! in one line if they agree.
@@ -18,7 +18,7 @@ const SETUP: &str = "setup";
 /// Writes into `docs` what is to be kept, and anything else into `target/artefacts`.
 pub(super) fn write(settings: &Settings, part: &Part, results: &Results, stamp: &str) -> Result<()> {
     let (path, text) = if settings.keeps(part) {
-        let path = settings.root.join("docs/performance.md");
+        let path = settings.root.join("docs/internals/performance.md");
         let text = spliced(fs::read_to_string(&path)?, part.name, &results.markdown(), stamp)?;
         let readme_path = settings.root.join("README.md");
         fs::write(&readme_path, readme::updated(fs::read_to_string(&readme_path)?, &text)?)?;
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_part_replaces_its_own_block_of_the_real_document() {
-        let path = harness::context::repository_root().join("docs/performance.md");
+        let path = harness::context::repository_root().join("docs/internals/performance.md");
         let mut document = fs::read_to_string(path).expect("it is committed");
         for part in PARTS.iter().filter(|part| part.is_default) {
             document = spliced(document, part.name, part.what, "Monday").expect("it has markers");

@@ -2,7 +2,7 @@
 //!
 //! Absolute results on a virtual machine drift by a third from hour to hour, so nothing is compared across
 //! runs. A run consists of [`parts`], each with servers of its own. A part is printed, and written into
-//! `docs/performance.md`, as soon as it ends, so one that fails loses no other.
+//! `docs/internals/performance.md`, as soon as it ends, so one that fails loses no other.
 
 mod cluster;
 mod cluster_events;

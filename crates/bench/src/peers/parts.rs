@@ -16,7 +16,7 @@ pub(super) struct Part {
     pub(super) name: &'static str,
     pub(super) what: &'static str,
     pub(super) run: Run,
-    /// It runs when nothing is named, and has a block in `docs/performance.md`.
+    /// It runs when nothing is named, and has a block in `docs/internals/performance.md`.
     pub(super) is_default: bool,
     pub(super) with_memcached: bool,
     /// The names of the rows that can be run alone.

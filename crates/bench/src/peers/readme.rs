@@ -1,6 +1,6 @@
 //! The README's tables: a full cache, one node beside the default cluster, and that cluster at a distance.
 //!
-//! Their cells are copied from `docs/performance.md`, so each part can be measured alone and
+//! Their cells are copied from `docs/internals/performance.md`, so each part can be measured alone and
 //! the two pages cannot disagree.
 
 use super::document::block;
@@ -13,7 +13,7 @@ const HEAD: &str = "| request | one node: requests a second | one node: CPU time
 const DISTANCE_HEAD: &str =
     "| requests a second | default cluster, nodes 1 ms apart | one Valkey, 1 ms away |\n|---|--:|--:|\n";
 
-/// The README with the figures of `performance`, the text of `docs/performance.md`.
+/// The README with the figures of `performance`, the text of `docs/internals/performance.md`.
 pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
     let full =
         full_table(&rows(&performance[block(performance, "full")?])).ok_or("full lacks its first rows")?;
@@ -85,7 +85,8 @@ mod tests {
     fn the_readme_has_the_figures_of_the_performance_page() {
         let root = harness::context::repository_root();
         let read = |name| std::fs::read_to_string(root.join(name)).expect("it is committed");
-        let expected = updated(read("README.md"), &read("docs/performance.md")).expect("both have markers");
+        let expected =
+            updated(read("README.md"), &read("docs/internals/performance.md")).expect("both have markers");
         assert_eq!(read("README.md"), expected);
     }
 

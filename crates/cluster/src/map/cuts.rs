@@ -1,4 +1,4 @@
-//! The cuts that recoveries of the whole cluster have given up (`docs/design/0031-cuts.md`).
+//! The cuts that recoveries of the whole cluster have given up (`docs/internals/design/0031-cuts.md`).
 
 use super::ClusterMap;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Whether a partition's present data descends from a copy of it (`docs/design/0035-lineage.md`).
+//! Whether a partition's present data descends from a copy of it (`docs/internals/design/0035-lineage.md`).
 //!
 //! A failover or a move continues with a copy that has every acknowledged write, so it leaves no trace here.
 //! Two things do. A partition that begins empty gets a new `born` epoch. One that continues from a copy which

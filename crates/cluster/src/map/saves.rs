@@ -1,4 +1,4 @@
-//! Saves of a cluster without a log, as a two-phase commit (`docs/design/0035-lineage.md`).
+//! Saves of a cluster without a log, as a two-phase commit (`docs/internals/design/0035-lineage.md`).
 //!
 //! Every living data node writes its part beside its snapshot, and reports it. The save is complete once all
 //! have, with the same cut, and every partition that is served is in some part. Only then does a part replace a

@@ -1,4 +1,4 @@
-//! How stores are created, changed and dropped. See `docs/design/0024-stores.md`.
+//! How stores are created, changed and dropped. See `docs/internals/design/0024-stores.md`.
 //!
 //! A change of rules takes one step. Whatever makes a database begin empty takes two: the database is
 //! closed, and opens again when every live member has confirmed that. Changes happen one at a time.

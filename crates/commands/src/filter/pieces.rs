@@ -1,4 +1,4 @@
-//! SCANDUMP and LOADCHUNK: a filter in pieces, as `docs/formats/cuckoo.md` has them.
+//! SCANDUMP and LOADCHUNK: a filter in pieces, as `docs/internals/formats/cuckoo.md` has them.
 //!
 //! The pieces are of our own format, for RedisBloom's filters have another layout and another hash. They are
 //! loaded in the order in which they were dumped.

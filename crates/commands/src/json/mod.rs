@@ -1,4 +1,4 @@
-//! JSON documents, with the commands and replies of RedisJSON. The manual is `docs/json.md`.
+//! JSON documents, with the commands and replies of RedisJSON. The manual is `docs/use/json.md`.
 //!
 //! A command evaluates its [`path`] on the unchanged document, and a write collects its changes in a `plan`.
 //! Only a plan that is within all limits becomes effects, so a command that fails has changed nothing.

@@ -1,4 +1,4 @@
-//! REPLICAOF, FAILOVER and RESYNC, and the command by which a standby applies the changes of its source (`docs/second-site.md`).
+//! REPLICAOF, FAILOVER and RESYNC, and the command by which a standby applies the changes of its source (`docs/operate/second-site.md`).
 
 use super::rows::EMPTY;
 use crate::agree::{Answer, Change, Plan, Subject};

@@ -1,4 +1,4 @@
-//! REPLCONF, SYNC and PSYNC (`docs/formats/replication.md`).
+//! REPLCONF, SYNC and PSYNC (`docs/internals/formats/replication.md`).
 
 use super::refused::SYNCS;
 use super::rows::{ADMIN, EMPTY};

@@ -1,4 +1,4 @@
-//! The table's rows are complete, and `docs/commands.md` is what they say.
+//! The table's rows are complete, and `docs/reference/commands.md` is what they say.
 
 use commands::table::{self, Run};
 use std::path::Path;
@@ -17,13 +17,16 @@ fn every_container_has_help_and_every_row_a_version() {
 
 #[test]
 fn document_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let wanted = commands::docs::markdown();
     if std::env::var_os("HYPERCACHE_UPDATE_DOCS").is_some() {
         std::fs::write(&path, &wanted).expect("docs/ is writable");
     }
-    let found = std::fs::read_to_string(&path).expect("docs/commands.md is there");
-    assert!(found == wanted, "docs/commands.md differs from the table: run with HYPERCACHE_UPDATE_DOCS=1");
+    let found = std::fs::read_to_string(&path).expect("docs/reference/commands.md is there");
+    assert!(
+        found == wanted,
+        "docs/reference/commands.md differs from the table: run with HYPERCACHE_UPDATE_DOCS=1"
+    );
 }
 
 #[test]

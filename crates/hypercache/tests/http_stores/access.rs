@@ -123,8 +123,8 @@ fn a_named_user_never_falls_back_to_the_default_user() {
 fn the_users_in_the_docs_can_change_only_their_stores() {
     let api = Api::one_node(&[]);
     api.redis(&[("STORE CREATE shop", "OK"), ("STORE CREATE pages", "OK")]);
-    let console = include_str!("../../../../docs/console.md");
-    let stores = include_str!("../../../../docs/stores.md");
+    let console = include_str!("../../../../docs/use/console.md");
+    let stores = include_str!("../../../../docs/use/stores.md");
     for (page, store) in [(console, "shop"), (stores, "pages")] {
         let example =
             page.lines().find_map(|line| line.trim_start_matches("> ").strip_prefix("ACL SETUSER "));

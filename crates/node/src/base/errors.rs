@@ -1,4 +1,4 @@
-//! The error replies of the cluster, and what each means for a retry (docs/guarantees.md).
+//! The error replies of the cluster, and what each means for a retry (docs/use/guarantees.md).
 
 /// The reply to a write that was executed but not confirmed.
 pub(crate) const IN_DOUBT: &[u8] =

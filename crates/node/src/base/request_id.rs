@@ -1,4 +1,4 @@
-//! The ids under which forwarded writes take effect exactly once (`docs/design/0030-exactly-once.md`).
+//! The ids under which forwarded writes take effect exactly once (`docs/internals/design/0030-exactly-once.md`).
 
 /// One sending of a request, unique in the cluster. A request that is sent again gets a new id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

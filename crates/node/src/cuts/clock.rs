@@ -1,4 +1,4 @@
-//! The number of the present cut (`docs/design/0031-cuts.md`).
+//! The number of the present cut (`docs/internals/design/0031-cuts.md`).
 //!
 //! It is a hybrid logical clock: it follows the wall clock and the messages of other nodes forwards, and otherwise the
 //! monotonic clock. It stands at 0 until something needs cuts.

@@ -1,7 +1,7 @@
 //! Keeps requests from showing a write that a replica with a read lease may still lack.
 //!
 //! Within a partition the log's order does that. A request on several must hold its locks until what it has
-//! read or written is confirmed, and only a transaction can (docs/design/0027-replica-reads.md).
+//! read or written is confirmed, and only a transaction can (docs/internals/design/0027-replica-reads.md).
 
 use crate::base::{Counter, Owner, ReplyTo};
 use crate::execute::Executor;

@@ -1,4 +1,4 @@
-//! A partition's recent changes, for followers outside the cluster (`docs/design/0032-followers.md`).
+//! A partition's recent changes, for followers outside the cluster (`docs/internals/design/0032-followers.md`).
 //!
 //! Every copy derives it from the records, so it outlasts a failover. The primary sends it to a new replica.
 

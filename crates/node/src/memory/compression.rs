@@ -1,4 +1,4 @@
-//! When a node compresses, and how fast (`docs/design/0033-compression.md`).
+//! When a node compresses, and how fast (`docs/internals/design/0033-compression.md`).
 //!
 //! A value goes from plain to compressed to evicted, and takes each step only for lack of room. A *review* turns
 //! stores on and off, and a *survey* trains their dictionaries off the workers. Near a limit, a *pass* compresses the

@@ -1,4 +1,4 @@
-//! A write needs room at every copy (`docs/design/0020-memory-in-a-cluster.md`).
+//! A write needs room at every copy (`docs/internals/design/0020-memory-in-a-cluster.md`).
 //!
 //! A node counts its replicas against `maxmemory`, but only their primaries can evict from them or refuse writes.
 //! So it tells each primary how much those partitions may grow. One whose victims are colder than the node's own

@@ -2,7 +2,7 @@
 //!
 //! In a *round*, a node sends its usage to all others and gets theirs. Between rounds it may add only its
 //! part of what is free, so the limit holds however fast clients write and however slow the links are. See
-//! `docs/design/0020-memory-in-a-cluster.md`.
+//! `docs/internals/design/0020-memory-in-a-cluster.md`.
 
 mod quota;
 

@@ -3,7 +3,7 @@
 //! Partitions and the evictor count the data. The allocator counts everything, so the rest is overhead
 //! (connections, scripts, statistics) or in transit (requests, replies, records, transactions). Overhead is
 //! what lasts: the minimum of the rest over a second, less the buffers that workers know of. So no buffer has
-//! to be counted as it changes, and none can be missed. See `docs/design/0020-memory-in-a-cluster.md`.
+//! to be counted as it changes, and none can be missed. See `docs/internals/design/0020-memory-in-a-cluster.md`.
 
 mod large_values;
 mod reservations;

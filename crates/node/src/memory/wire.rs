@@ -1,4 +1,4 @@
-//! Frames by which a replica gives its primaries credit for its memory (`docs/formats/links.md`).
+//! Frames by which a replica gives its primaries credit for its memory (`docs/internals/formats/links.md`).
 
 use crate::wire::frame::{self, Malformed};
 

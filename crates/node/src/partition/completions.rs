@@ -1,4 +1,4 @@
-//! The completion records of one copy of a partition (`docs/design/0030-exactly-once.md`).
+//! The completion records of one copy of a partition (`docs/internals/design/0030-exactly-once.md`).
 //!
 //! They reach replicas at the end of the log record of a write, so a copy has both or neither. They never reach
 //! the disk. Each copy drops them by itself, once their senders are done with them.

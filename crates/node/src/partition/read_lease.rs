@@ -1,4 +1,4 @@
-//! A replica's read lease, and which keys it may answer under it (docs/design/0027-replica-reads.md).
+//! A replica's read lease, and which keys it may answer under it (docs/internals/design/0027-replica-reads.md).
 
 use crate::partition::{Role, State};
 use crate::wire::replica_reads::Grant;

@@ -1,4 +1,4 @@
-//! The read leases of a partition as its primary sees them (docs/design/0027-replica-reads.md).
+//! The read leases of a partition as its primary sees them (docs/internals/design/0027-replica-reads.md).
 //!
 //! While one runs, no replica is dropped, and a write has not taken effect until it is confirmed.
 

@@ -2,7 +2,7 @@
 //!
 //! Every record still goes to the journal, without the effects on those databases. The copy on disk is then
 //! *partial*: it has the sequence number of the others but not their content, so replication never resumes
-//! from it. See `docs/design/0008-restarts.md`.
+//! from it. See `docs/internals/design/0008-restarts.md`.
 
 use crate::partition::{Kept, State};
 use cluster::ClusterMap;

@@ -1,4 +1,4 @@
-//! Copies on disk that are not the node's current data (`docs/design/0035-lineage.md`).
+//! Copies on disk that are not the node's current data (`docs/internals/design/0035-lineage.md`).
 //!
 //! They travel both ways. A copy that the cluster has continued without is written out before a new role
 //! discards it. A partition that nobody serves is read back from a snapshot, although it has moved away since.

@@ -1,4 +1,4 @@
-//! The workers and links that get every key change, for `CLIENT TRACKING` (docs/design/0013-tracking.md).
+//! The workers and links that get every key change, for `CLIENT TRACKING` (docs/internals/design/0013-tracking.md).
 
 use crate::base::SlabId;
 use crate::base::invalidation::TrackingStats;

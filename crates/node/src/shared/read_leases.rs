@@ -1,4 +1,4 @@
-//! What the read leases of its partitions ask of a whole node (docs/design/0027-replica-reads.md).
+//! What the read leases of its partitions ask of a whole node (docs/internals/design/0027-replica-reads.md).
 
 use crate::base::Counter;
 use crate::partition::State;

@@ -1,4 +1,4 @@
-//! What the workers of the cluster have said about their requests (`docs/design/0030-exactly-once.md`).
+//! What the workers of the cluster have said about their requests (`docs/internals/design/0030-exactly-once.md`).
 //!
 //! A request must not run once its sender has asked what became of it, or is done with it. That is checked under
 //! the lock of a partition, and a question is noted here before it takes that lock.

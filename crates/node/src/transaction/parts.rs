@@ -1,4 +1,4 @@
-//! The operations by which a transaction moves a large value in parts (`docs/design/0016-large-values-in-parts.md`).
+//! The operations by which a transaction moves a large value in parts (`docs/internals/design/0016-large-values-in-parts.md`).
 //!
 //! ```text
 //! arguments          task u8 | the four numbers of `Need`, u64,   key,   name,   data

@@ -1,5 +1,5 @@
 //! Speculation: an attempt goes on with predicted results, so that its rounds follow the depth of dependence and not
-//! the number of its commands. See `docs/design/0039-speculation.md`.
+//! the number of its commands. See `docs/internals/design/0039-speculation.md`.
 //!
 //! ```text
 //!  plan on predicted results --> rounds --> all were right: go on, or commit

@@ -2,7 +2,7 @@
 //!
 //! While there is a listener, every partition records the keys that it changes, under its lock. The worker
 //! that replicates the partition hands them to the listeners (`shared::listeners`): local workers that have
-//! tracking clients, and links over which other nodes have subscribed. See `docs/design/0013-tracking.md`.
+//! tracking clients, and links over which other nodes have subscribed. See `docs/internals/design/0013-tracking.md`.
 
 use crate::base::invalidation::{Change, Heard};
 use crate::base::{Owner, ReplyTo, SlabId};

@@ -1,6 +1,6 @@
 //! What a request frame carries: a command, or one of the other messages between nodes.
 //!
-//! On a link each is a code and a list of arguments (docs/formats/links.md). Only [`encode`] and [`decode`]
+//! On a link each is a code and a list of arguments (docs/internals/formats/links.md). Only [`encode`] and [`decode`]
 //! know where a field stands in that list.
 
 pub(crate) mod decode;

@@ -1,4 +1,4 @@
-//! Frames about reads at replicas (docs/design/0027-replica-reads.md).
+//! Frames about reads at replicas (docs/internals/design/0027-replica-reads.md).
 
 use crate::wire::{Malformed, frame};
 use stdx::{Epoch, Mono, PartitionId, Wall};

@@ -14,7 +14,7 @@ const WRITERS: usize = 4;
 const LISTS: u64 = 3;
 /// Values have a size, so that a full sync takes its time on the line.
 const VALUE_BYTES: usize = 96;
-/// What a power loss may cost, by `docs/persistence.md`.
+/// What a power loss may cost, by `docs/operate/persistence.md`.
 const WINDOW: Duration = Duration::from_secs(2);
 const AUDIT_PAUSE_MAX: Duration = Duration::from_millis(800);
 

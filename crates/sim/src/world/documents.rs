@@ -13,7 +13,7 @@ const PIPELINES_MAX: usize = 1_000;
 const TOP_UP_PIPELINES_MAX: usize = 20;
 /// What a node may hold of its limit once the cluster is quiet.
 const PERCENT_MAX: u64 = 105;
-/// The index of a new copy is built after it, and may take a node a sixteenth above its limit (`docs/search.md`).
+/// The index of a new copy is built after it, and may take a node a sixteenth above its limit (`docs/use/search.md`).
 const INDEXED_PERCENT_MAX: u64 = 107;
 
 impl World {

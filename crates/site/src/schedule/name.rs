@@ -1,4 +1,4 @@
-//! The file name of a scheduled backup. See `docs/formats/backup.md`.
+//! The file name of a scheduled backup. See `docs/internals/formats/backup.md`.
 
 use chrono::{DateTime, NaiveDateTime};
 use std::fmt;

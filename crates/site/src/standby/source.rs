@@ -1,4 +1,4 @@
-//! The handshake with another server, up to the point where it sends data (`docs/formats/replication.md`).
+//! The handshake with another server, up to the point where it sends data (`docs/internals/formats/replication.md`).
 
 use super::connection::{Connection, Rejected};
 use super::context::Context;

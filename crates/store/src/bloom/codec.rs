@@ -1,4 +1,4 @@
-//! Encoding and decoding of Bloom filters: docs/formats/bloom.md.
+//! Encoding and decoding of Bloom filters: docs/internals/formats/bloom.md.
 //!
 //! The header determines the total size, so a reader knows it from the first piece, and every length is
 //! checked against the input before allocation. There is no checksum: the enclosing format has one.

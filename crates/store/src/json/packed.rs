@@ -1,4 +1,4 @@
-//! The packed form of a JSON value, in memory and in effects. Format: `docs/formats/effects.md`.
+//! The packed form of a JSON value, in memory and in effects. Format: `docs/internals/formats/effects.md`.
 //!
 //! A value is a head, which is a type and a number, and for some types a body of that many bytes. So any
 //! value is skipped in constant time. The body of an array or object is a *run* of entries: values, in an

@@ -1,4 +1,4 @@
-//! When and how often keys were used, for other copies and for the disk (`docs/formats/effects.md`).
+//! When and how often keys were used, for other copies and for the disk (`docs/internals/formats/effects.md`).
 //!
 //! It is a hint for eviction and no content: digests leave it out, and what does not fit is ignored.
 

@@ -1,6 +1,6 @@
 //! `hypercache backup` and `hypercache restore`: a cluster's keys, functions and users in one file.
 //!
-//! The file is what a node sends for SYNC (`docs/formats/backup.md`). One function checks it: while it
+//! The file is what a node sends for SYNC (`docs/internals/formats/backup.md`). One function checks it: while it
 //! arrives, and again before a restore changes anything. Connections and loading are those of the import.
 
 pub mod command;

@@ -21,7 +21,7 @@ const UNFINISHED: &[&str] = &[
     concat!("dbg", "!"),
 ];
 
-/// Modules that may hold `unsafe`. Each block there has a SAFETY comment and a test; docs/testing.md says which
+/// Modules that may hold `unsafe`. Each block there has a SAFETY comment and a test; docs/internals/testing.md says which
 /// tests run under a memory checker.
 const UNSAFE_MODULES: &[&str] = &[
     "crates/instructions/src/entropy.rs",

@@ -13,7 +13,7 @@ const NODES: usize = 3;
 const COPIES: u64 = 2;
 /// The values alone have so many times the cluster's memory.
 const FILL: f64 = 2.5;
-/// As `docs/memory.md` tells operators to leave a node with a log.
+/// As `docs/operate/memory.md` tells operators to leave a node with a log.
 const RESIDENT_EXTRA_BYTES: u64 = 70 << 20;
 
 pub(super) fn check(context: &Context, corpora: &[Corpus], report: &mut Report) -> Result<()> {

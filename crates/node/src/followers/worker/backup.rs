@@ -1,4 +1,4 @@
-//! Sends a client one RDB file of the whole cluster, for SYNC or a follower. See `docs/design/0023-backups.md`.
+//! Sends a client one RDB file of the whole cluster, for SYNC or a follower. See `docs/internals/design/0023-backups.md`.
 //!
 //! A transaction takes shared locks on all partitions, begins a checkpoint in each, and ends. This worker then
 //! fetches chunks from every node, one at a time from each, as fast as the client reads them.

@@ -1,4 +1,4 @@
-//! PSYNC: feeds a Redis replica or a standby with the whole cluster (`docs/design/0032-followers.md`).
+//! PSYNC: feeds a Redis replica or a standby with the whole cluster (`docs/internals/design/0032-followers.md`).
 //!
 //! ```text
 //! Resuming --too far behind--> Checking (only a Redis) --> Syncing --> Loading --first ACK--> Streaming

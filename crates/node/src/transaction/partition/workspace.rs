@@ -1,4 +1,4 @@
-//! What a branch holds of large values that are on their way (`docs/design/0016-large-values-in-parts.md`).
+//! What a branch holds of large values that are on their way (`docs/internals/design/0016-large-values-in-parts.md`).
 //!
 //! A staged value is replicated, and its name begins with the id of its transaction. A workspace is only in the
 //! primary's memory. Neither outlives its branch.

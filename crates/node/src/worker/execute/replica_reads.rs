@@ -1,4 +1,4 @@
-//! Answers a client's reads from this node's in-sync replicas (docs/design/0027-replica-reads.md).
+//! Answers a client's reads from this node's in-sync replicas (docs/internals/design/0027-replica-reads.md).
 //!
 //! Nothing here waits or fails: a read that a replica cannot answer now is forwarded.
 

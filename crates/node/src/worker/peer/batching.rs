@@ -6,7 +6,7 @@
 //!
 //! The batch goes when the previous one is answered and half of its clients are back, or when its time is up.
 //! That time follows the *queueing delay*, by which answers take longer than their link's quickest. Where nodes
-//! have time to spare it is near zero, and every turn sends its frames (docs/design/0028-writes-on-links.md).
+//! have time to spare it is near zero, and every turn sends its frames (docs/internals/design/0028-writes-on-links.md).
 
 use crate::base::{Owner, SlabId};
 use crate::worker::env::Env;

@@ -1,4 +1,4 @@
-//! Read leases and reports of reads on links (docs/design/0027-replica-reads.md).
+//! Read leases and reports of reads on links (docs/internals/design/0027-replica-reads.md).
 
 use crate::base::{Counter, KeyLocation, SlabId};
 use crate::partition::CachedGuard;

@@ -1,4 +1,4 @@
-//! Finds out what became of forwarded requests whose answers were lost (`docs/design/0030-exactly-once.md`).
+//! Finds out what became of forwarded requests whose answers were lost (`docs/internals/design/0030-exactly-once.md`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

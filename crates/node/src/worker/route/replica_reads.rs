@@ -2,7 +2,7 @@
 //!
 //! A nearby replica answers under the same conditions as for its own clients, and otherwise replies `TRYAGAIN`: the
 //! read then goes to the primary. Before a later command on its key goes to the primary, the read is sent there too,
-//! and the replica's answer is ignored (`send::overtaken_reads`). See `docs/design/0027-replica-reads.md`.
+//! and the replica's answer is ignored (`send::overtaken_reads`). See `docs/internals/design/0027-replica-reads.md`.
 
 use crate::base::{KeyLocation, SlabId, TRY_AGAIN};
 use crate::wire::{Request, Scope};

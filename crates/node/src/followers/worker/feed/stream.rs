@@ -1,4 +1,4 @@
-//! What a follower gets after its snapshot (`docs/formats/replication.md`).
+//! What a follower gets after its snapshot (`docs/internals/formats/replication.md`).
 
 use super::batch::{Batch, Change, Phase};
 use crate::cuts::clock::CUT_PERIOD;

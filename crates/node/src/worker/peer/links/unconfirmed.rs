@@ -1,4 +1,4 @@
-//! Keeps the order of pipelines on a link while replicas answer reads (docs/design/0027-replica-reads.md).
+//! Keeps the order of pipelines on a link while replicas answer reads (docs/internals/design/0027-replica-reads.md).
 //!
 //! The client's node sends an ordered command right behind earlier ones for the same primary. Those take
 //! effect only when they are confirmed, so the primary defers it until then.
