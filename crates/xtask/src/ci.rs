@@ -17,9 +17,9 @@ use std::process::Stdio;
 const QUICK_SCENARIOS: &[&str] =
     &["form", "cross-node", "kill", "restart", "transactions", "stampede", "store-limits", "search"];
 
-/// The further scenarios of `ci`. They need Redis, Valkey, Schemathesis, Upstash's SDKs or a browser.
+/// The further scenarios of `ci`. They need Redis, Valkey, Schemathesis, Upstash's SDKs, mdBook or a browser.
 const CI_SCENARIOS: &[&str] =
-    &["differential", "branching", "command-table", "followers", "openapi", "upstash", "console"];
+    &["differential", "branching", "command-table", "followers", "openapi", "upstash", "console", "manual"];
 
 /// `--full` runs every scenario but these. The first eight measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.

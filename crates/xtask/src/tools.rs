@@ -46,6 +46,8 @@ pub(crate) const SEAWEEDFS: CondaServer = CondaServer { dir: "seaweedfs", packag
 pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis-8", package: "redis-server=8.8.0" };
 /// Renders the chart.
 pub(crate) const HELM: CondaServer = CondaServer { dir: "helm", package: "kubernetes-helm=4.2.0" };
+/// Builds the manual.
+pub(crate) const MDBOOK: CondaServer = CondaServer { dir: "mdbook", package: "mdbook=0.5.2" };
 /// Reads the Compose file.
 pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "docker-compose=5.5.1" };
 

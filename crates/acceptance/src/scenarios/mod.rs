@@ -26,6 +26,7 @@ mod kill;
 mod latency;
 mod lua;
 mod malformed;
+mod manual;
 mod many_workers;
 mod memory;
 mod messages;
@@ -334,6 +335,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario { name: "dashboard", what: "the dashboard in headless Chromium", run: dashboard::run },
     Scenario { name: "console", what: "the console in headless Chromium", run: console::run },
+    Scenario {
+        name: "manual",
+        what: "the commands of the manual, and its site in headless Chromium",
+        run: manual::run,
+    },
     Scenario { name: "upstash", what: "Upstash's SDKs, through each of three nodes", run: upstash::run },
     Scenario {
         name: "monitoring",
