@@ -20,6 +20,8 @@ export const CASES = [
   ["one node has no limit", [memory(30, 100), memory(90, 0)], { "memory-note": "no limit on 1 of 2 nodes" }],
   ["no node has a limit", [memory(30, 0), memory(90, 0)], { "memory-note": "no limit" }],
   ["latency includes waits", [requests(150000, { replica: 300 }, { b: 300 }), requests(9, { execution: 100 }, {})], { p99: "150 ms", "phase-replica": "75.0 %", delays: "Delayed by 20 ms or more at b." }],
+  ["a failover's latency has no exponent", [requests(1340000, {}, {}), requests(9, {}, {})], { p99: "1.34 s" }],
+  ["nor has a count just below a million", [rates(0, 999600), rates(0, 0)], { evictions: "1.00 M evictions/s" }],
   ["the costliest prefix is named as text", [avoidable({ [RULE]: 32, other: 48 }), avoidable({ [RULE]: 32 })], { placement: `Keys that are used together cost 64 rounds between nodes a second. While no key has their prefix, run: ${RULE}` }],
   ["errors and evictions add up", [rates(0.4, 30), rates(0, 12)], { errors: "1 errors/s", evictions: "42 evictions/s" }],
   ["a node is down", [rates(0, 0), {}], { banner: "b is down. All keys are served.", "connection-text": "Degraded" }, "down"],

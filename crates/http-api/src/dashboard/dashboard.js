@@ -37,8 +37,8 @@
   function count(value) {
     if (!known(value)) return '\u2013';
     if (value < 10000) return Math.round(value).toLocaleString('en');
-    const units = [[1e9, 'G'], [1e6, 'M'], [1e3, 'k']].find((unit) => value >= unit[0]);
-    return (value / units[0]).toPrecision(3) + '\u202f' + units[1];
+    const units = [[1e9, 'G'], [1e6, 'M'], [1e3, 'k']].find((unit) => value >= unit[0] * 0.9995);
+    return Math.max(1, value / units[0]).toPrecision(3) + '\u202f' + units[1];
   }
   function bytes(value) {
     if (!known(value)) return '\u2013';
@@ -49,6 +49,7 @@
   }
   function latency(us) {
     if (!known(us)) return '\u2013';
+    if (us >= 999500) return (us / 1e6).toFixed(2) + '\u202fs';
     return us < 1000 ? Math.round(us) + '\u202f\u00b5s' : (us / 1000).toPrecision(3) + '\u202fms';
   }
   const percent = (ratio) => (known(ratio) ? (ratio * 100).toFixed(ratio >= 0.9995 || ratio === 0 ? 0 : 1) + '\u202f%' : '\u2013');
