@@ -3,6 +3,8 @@
 # The machines cache-1 to cache-3 and standby-1 are the loopback addresses 127.0.0.1 to 127.0.0.4. Each has its own /var/lib.
 
 set -eo pipefail
+# Without it, the lines below would delete files of the real /etc.
+: "${SCENE:?only pages.py may run this}"
 NAMES=(- cache-1 cache-2 cache-3 standby-1)
 CONFIG=/etc/hypercache/hypercache.toml
 KEYS=1000
