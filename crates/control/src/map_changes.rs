@@ -130,6 +130,9 @@ fn member_changed(core: &Core, known: &Member, member: &Member, map: &ClusterMap
         return;
     }
     match (known.state, member.state) {
+        (MemberState::Up | MemberState::Leaving, MemberState::Down) if member.node == core.me.node => {
+            core.events.warn(format!("{name} serves no keys until it has registered with the cluster again"));
+        }
         (MemberState::Up | MemberState::Leaving, MemberState::Down) => {
             let unavailable = map.unavailable().count();
             let rest = match unavailable {

@@ -8,26 +8,24 @@ use cluster::ClusterMap;
 use cluster::gossip::MemberState as Seen;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::{Epoch, NodeId, PartitionId};
+use tokio::time::{Instant, sleep};
 
 use super::core::Core;
 use super::error::{MembershipError, refused};
 
+/// A lease can end before gossip has missed the dead. This is the longest wait for that, and how often it is checked.
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(7);
+const GOSSIP_PERIOD: Duration = Duration::from_millis(50);
+
 /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
 pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String, MembershipError> {
     let map = core.raft.map();
-    let raft = core.raft.status();
     let Some(own) = map.member(core.me.node) else {
         return refused("this node is not a member of a cluster that it could recover");
     };
-    if core.plane.may_serve(core.clock.mono()) {
-        return refused("this node has a quorum: there is nothing to recover from");
-    }
-    let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
-        raft.voters.iter().partition(|node| answers(core, **node));
-    if there.len() > lost.len() {
-        return refused(format!("{} respond, which is a majority of the voters", names(core, &map, &there)));
-    }
+    let lost = lost_voters(core, &map).await?;
     let name = &own.name;
     if !is_forced {
         let holdings = holdings(core, &map).await;
@@ -35,7 +33,7 @@ pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String,
             "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about \
              {holdings}. Its log ends at {}: where several nodes are left, choose the one with the highest number",
             names(core, &map, &lost),
-            raft.last_log,
+            core.raft.status().last_log,
         ));
     }
     core.events.warn(format!(
@@ -49,6 +47,28 @@ pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String,
         "{name} is the only voter now and keeps its replicas of {holdings}. Other surviving nodes rejoin \
          automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty"
     ))
+}
+
+/// The voters that do not respond, if that leaves no majority.
+async fn lost_voters(core: &Core, map: &ClusterMap) -> Result<Vec<NodeId>, MembershipError> {
+    let deadline = Instant::now() + GOSSIP_TIMEOUT;
+    loop {
+        if core.plane.may_serve(core.clock.mono()) {
+            return refused("this node has a quorum: there is nothing to recover from");
+        }
+        let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
+            core.raft.status().voters.iter().partition(|node| answers(core, **node));
+        if there.len() <= lost.len() {
+            return Ok(lost);
+        }
+        if Instant::now() >= deadline {
+            return refused(format!(
+                "{} respond, which is a majority of the voters",
+                names(core, map, &there)
+            ));
+        }
+        sleep(GOSSIP_PERIOD).await;
+    }
 }
 
 fn answers(core: &Core, node: NodeId) -> bool {

@@ -113,6 +113,18 @@ fn the_last_of_three_recovers_from_its_disk_and_others_join_it() {
 }
 
 #[test]
+fn recovery_can_begin_as_soon_as_the_status_shows_no_quorum() {
+    // Gossip then needs longer to miss two nodes than a lease lasts.
+    let flags = ["--gossip-probe-interval-ms", "1200", "--gossip-suspicion-ms", "1200"];
+    let mut nodes = cluster(&["one", "two", "three"], &flags);
+    nodes[1..].iter_mut().for_each(Process::kill);
+    wait_for_the_loss(&nodes[0], 3);
+    let said = nodes[0].command(&["cluster", "recover", "--force"]);
+    assert!(said.contains("one is the only voter now"), "{said}");
+    assert!(!nodes[0].log().contains("one is down"), "{}", nodes[0].log());
+}
+
+#[test]
 fn survivors_find_each_other_with_what_they_have_in_memory() {
     let flags = ["--replication-factor", "3"];
     let mut nodes = cluster(&["one", "two", "three"], &flags);
