@@ -344,6 +344,10 @@ fn warn(warnings: &[String]) {
 /// Reports an error; returns the exit code for a failure.
 fn fail(error: &impl Display) -> ExitCode {
     complain(error);
+    // rustls has only this word for it, which arrives as text within other errors.
+    if format!("{error:#}").contains("UnknownIssuer") {
+        complain(&"to trust that certificate, give the file of the CA that signed it with --cacert");
+    }
     ExitCode::FAILURE
 }
 

@@ -104,7 +104,7 @@ fn the_command_line_checks_the_certificate() {
     for (host, flags, cause) in [
         ("127.0.0.1", "--cacert node.crt", "not valid for name"),
         ("localhost", "--cacert node.crt --sni node", "not valid for name"),
-        ("localhost", "--cacert other.crt", "UnknownIssuer"),
+        ("localhost", "--cacert other.crt", "the CA that signed it with --cacert"),
         ("localhost", "--cacert absent.crt", "--cacert absent.crt"),
         ("localhost", "--cert client.crt", "need each other"),
         ("http://localhost", "--cacert node.crt", "are for HTTPS"),
