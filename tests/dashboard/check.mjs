@@ -79,8 +79,30 @@ async function checkFigures() {
   await page.close();
 }
 
+// The doctor's card, for answers of our own.
+async function checkDoctor() {
+  const finding = { name: "no-backup", severity: "warning", problem: "<b>None.</b>", advice: "Run:", command: "BGSAVE" };
+  for (const [status, findings, text] of [
+    [200, [finding], "no-backup<b>None.</b>Run: BGSAVE"],
+    [200, [], "has no finding"],
+    [403, [], "may not ask"],
+    [503, [], "could not be asked: HTTP 503"],
+  ]) {
+    const page = await browser.newPage();
+    await page.setRequestInterception(true);
+    page.on("request", (request) =>
+      request.url().endsWith("/doctor") ? request.respond({ status, body: JSON.stringify({ findings }) }) : request.continue());
+    await page.goto(url, { waitUntil: "domcontentloaded" });
+    const item = await page.waitForSelector("#findings li", { visible: true, timeout: APPEAR_MS_MAX });
+    const shown = await item.evaluate((element) => element.textContent);
+    check(`the doctor's card says "${text}"`, shown.includes(text), shown);
+    await page.close();
+  }
+}
+
 try {
   await checkFigures();
+  await checkDoctor();
   const [light, dark] = [await open("light"), await open("dark")];
   check("light and dark differ", light !== dark, `${light} and ${dark}`);
 } finally {

@@ -368,12 +368,15 @@
     if (document.hidden) return;
     const answer = await fetch('/api/cluster/doctor').catch(() => null);
     const text = answer && answer.ok ? await answer.text() : '';
-    $('doctor-card').hidden = !text;
+    $('doctor-card').hidden = false;
     // Rebuilt only when they change, so that a selected command stays selected.
-    if (!text || text === state.findings) return;
+    if (text && text === state.findings) return;
     state.findings = text;
-    const all = JSON.parse(text).findings;
-    $('findings').replaceChildren(...(all.length ? all.map(finding) : [element('li', {}, 'The doctor has no finding.')]));
+    const all = text ? JSON.parse(text).findings : [];
+    const none = text ? 'The doctor has no finding.'
+      : answer && answer.status === 403 ? 'This user may not ask the doctor.'
+        : 'The doctor could not be asked: ' + (answer ? 'HTTP ' + answer.status + '.' : 'the node does not answer.');
+    $('findings').replaceChildren(...(all.length ? all.map(finding) : [element('li', {}, none)]));
   }
 
   // ---- the stream ----
