@@ -83,6 +83,8 @@ pub enum Record<'a> {
         db: usize,
         /// Its name.
         key: &'a [u8],
+        /// When it expires, in milliseconds since 1970.
+        expire_at: Option<u64>,
         /// Why the value cannot be carried.
         why: String,
     },
@@ -303,11 +305,11 @@ impl<R: BufRead> RdbReader<R> {
         let key = self.key.as_slice();
         if !self.input.is_kept {
             let why = format!("its value takes more than {BULK_BYTES_MAX} bytes");
-            return Ok(Record::Unreadable { db, key, why });
+            return Ok(Record::Unreadable { db, key, expire_at, why });
         }
         let value = self.input.record.get(start..).unwrap_or_default();
         if let Some(why) = lacking_type(code, value) {
-            return Ok(Record::Unreadable { db, key, why });
+            return Ok(Record::Unreadable { db, key, expire_at, why });
         }
         Ok(Record::Key { db, key, expire_at, code, value })
     }

@@ -120,7 +120,7 @@ impl<R: BufRead> RdbReader<R> {
         let from = |start: usize| self.input.record.get(start..).unwrap_or_default();
         Ok(match begun {
             _ if !self.input.is_kept => {
-                Record::Unreadable { db, key, why: "an element is too large".to_owned() }
+                Record::Unreadable { db, key, expire_at, why: "an element is too large".to_owned() }
             }
             Some(begun) if left == 0 => Record::Key { db, key, expire_at, code, value: from(begun) },
             _ => {

@@ -37,7 +37,7 @@ fn read(file: &[u8]) -> Result<Contents, RdbError> {
                 contents.keys.insert((db, key.escape_ascii().to_string()), (expire_at, restored));
             }
             Record::Library(code) => contents.libraries.push(String::from_utf8_lossy(&code).into_owned()),
-            Record::Unreadable { db, key, why } => {
+            Record::Unreadable { db, key, why, .. } => {
                 contents.unreadable.push(format!("{db} {}: {why}", key.escape_ascii()));
             }
             Record::Part(_) | Record::Field(..) => unreachable!("it is not read as a backup"),

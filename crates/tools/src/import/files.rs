@@ -180,7 +180,7 @@ impl Sender<'_> {
     fn replay(&mut self, mut reader: AofReader<impl BufRead>, delay: Delay) -> Result<Option<u64>> {
         let mut connection = TargetConnection::connect(self.address)?;
         if let Some(skipped) = &mut self.import.skipped {
-            skipped.begin_replay(&mut connection, self.target.databases);
+            skipped.begin_replay(&mut connection, delay, self.target.databases);
         }
         let mut db = 0;
         let cut_at = loop {
@@ -203,7 +203,12 @@ impl Sender<'_> {
                     }
                     continue;
                 }
-                if !self.import.skipped.as_mut().is_some_and(|it| it.takes(&mut connection, &name, &words)) {
+                if !self
+                    .import
+                    .skipped
+                    .as_mut()
+                    .is_some_and(|it| it.takes(&mut connection, delay, &name, &words))
+                {
                     self.import.replay.push(&mut connection, delay, &words, &command);
                 }
                 self.import.replayed += 1;

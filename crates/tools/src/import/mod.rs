@@ -323,7 +323,10 @@ impl Import {
                     next_attributes = value;
                 }
                 Record::Field(..) => {}
-                Record::Unreadable { db, key, why } => self.leave_out(target, db, key, &why),
+                Record::Unreadable { db, key, expire_at, why } => match &mut self.skipped {
+                    Some(skipped) => skipped.add_key(db, key, expire_at, &why),
+                    None => target.refusals.add(&[key], &why),
+                },
                 Record::Library(code) => target.load_library(&code),
                 Record::End => break,
             }
@@ -337,13 +340,6 @@ impl Import {
         self.replay.note_redis_version(reader.redis_version());
         target.finish()?;
         Ok(reader.offset())
-    }
-
-    fn leave_out(&mut self, target: &mut Target, db: usize, key: &[u8], why: &str) {
-        match &mut self.skipped {
-            Some(skipped) => skipped.add_key(db, key, why),
-            None => target.refusals.add(&[key], why),
-        }
     }
 
     /// The report for the user.
