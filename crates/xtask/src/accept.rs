@@ -58,6 +58,14 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     if arguments.first().is_none_or(|first| first.starts_with('-')) {
         arguments.insert(0, "all");
     }
+    if !arguments.contains(&"--help") {
+        prepare_scenarios(root, &arguments)?;
+    }
+    let build = Build::run(root, &["--release", "--package", "acceptance"])?;
+    run(root, build.program("acceptance")?, &arguments)
+}
+
+fn prepare_scenarios(root: &Path, arguments: &[&str]) -> Result<()> {
     tools::install_clients(root)?;
     frameworks::install(root)?;
     web_clients::install(root)?;
@@ -70,8 +78,7 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     if !arguments.contains(&"--binary") {
         cargo(root, &["build", "--profile=dist", "--locked", "--bin", "hypercache"])?;
     }
-    let build = Build::run(root, &["--release", "--package", "acceptance"])?;
-    run(root, build.program("acceptance")?, &arguments)
+    Ok(())
 }
 
 /// Optimised, and with debug assertions.
