@@ -38,8 +38,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.require("a rule for a new command is refused", is_refused, format!("{user:?}"));
     let setting = client.command(&["CONFIG", "SET", "on-source-loss", "follow"])?;
     report.require("a new directive is set", !matches!(setting, Reply::Error(_)), format!("{setting:?}"));
-    // A full cluster has no room to restart a node.
-    client.command(&["CONFIG", "SET", "maxmemory", "48mb"])?;
+    // A full node of the released server may not take its last copy back after any restart, also without an upgrade.
+    client.command(&["CONFIG", "SET", "maxmemory", "34mb"])?;
 
     cluster.nodes.iter_mut().for_each(|node| node.command.retain(|word| word != MANUAL));
     restart_all(&mut cluster, old)?;
@@ -47,7 +47,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.at_least("keys written", keys as f64, 100.0, "");
     report.exactly("keys held by the released server", client.count(&["DBSIZE"])?, keys);
     let used = client.figure("memory", "used_memory")?;
-    report.at_most("its memory", used as f64 / f64::from(1 << 20), 48.0, "MB");
+    report.at_most("its memory", used as f64 / f64::from(1 << 20), 34.0, "MB");
 
     restart_all(&mut cluster, new)?;
     let mut client = RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT)?;
