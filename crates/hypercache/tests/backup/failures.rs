@@ -93,6 +93,25 @@ fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it(
 }
 
 #[test]
+fn a_restore_and_an_import_say_that_keys_with_a_ttl_were_evicted() {
+    let (source, file) = (&cluster(1, &[])[0], scratch_file());
+    let script = "for i = 1, 300 do redis.call('SET', i, string.rep('x', 100000), 'EX', 3600) end";
+    source.client().ask(&["EVAL", script, "0"]);
+    succeeds(&mut backup(&file, source));
+    for (limit, evicts) in [("20mb", true), ("64mb", false)] {
+        let flags = ["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru", "--compression", "no"];
+        let target = &cluster(1, &flags)[0];
+        let mut import = crate::support::program();
+        import.arg("import").arg(&*file).args(["--flush", "--to", &crate::address(target)]);
+        for mut command in [restore(&file, target), import] {
+            let said = succeeds(&mut command);
+            assert_eq!(said.contains("has evicted keys"), evicts, "{said}");
+            assert_eq!(target.client().ask(&["DBSIZE"]) != "300", evicts);
+        }
+    }
+}
+
+#[test]
 fn a_value_that_is_evicted_between_its_parts_is_not_left_truncated() {
     let source = &cluster(1, &[])[0];
     let dir = tempfile::tempdir().expect("a temporary directory");

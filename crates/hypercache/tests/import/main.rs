@@ -93,6 +93,15 @@ fn field_ttls_of_valkey_arrive_and_late_renewals_count() {
 }
 
 #[test]
+fn evictions_are_named_before_the_switch() {
+    let source = Source::start(EMPTY);
+    (0..30).for_each(|key| source.write(&format!("SETRANGE {key} 999999 x")));
+    let flags = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--compression", "no"];
+    let import = Import::between(&format!("redis://127.0.0.1:{}", source.port), start_node(&flags), &[]);
+    import.says("has evicted keys");
+}
+
+#[test]
 fn unsupported_keys_are_reported_and_the_rest_imported() {
     let mut import = Import::start(&Source::start(include_bytes!("redis-8.8-lacking-types.rdb")), &[]);
     import.says("refused: array: it is an array");

@@ -6,6 +6,7 @@ use super::location::{Input, Location};
 use super::pick::{self, Wanted};
 use super::stores::Stores;
 use crate::import::address::Address;
+use crate::import::evictions::Evictions;
 use crate::import::link::LinkError;
 use crate::import::progress::Progress;
 use crate::import::target::Target;
@@ -56,6 +57,7 @@ impl Checked {
     pub(super) fn restore(self, options: &Options) -> Result<Outcome> {
         let address = &options.target;
         let mut target = Target::connect(address, options.connections)?;
+        let evictions = Evictions::watch(address)?;
         target.must_serve_all_keys()?;
         target.refusals.keeps_existing = options.existing == Existing::Keep;
         let stores = Stores::plan(&self.contents, &target, address)
@@ -83,9 +85,11 @@ impl Checked {
             Existing::Keep => "--missing",
             Existing::Refuse | Existing::Flush => "--flush",
         };
-        loaded.map_err(|error| {
+        let mut outcome = loaded.map_err(|error| {
             anyhow!("{error:#}\n{address} has only part of the backup: restore it again with {flag}")
-        })
+        })?;
+        outcome.text.extend(evictions.warning());
+        Ok(outcome)
     }
 
     /// Without `kept`, no users are restored.

@@ -17,6 +17,7 @@ mod aof;
 mod cluster;
 pub mod command;
 mod databases;
+pub(crate) mod evictions;
 pub mod files;
 mod follow;
 pub(crate) mod link;
@@ -122,7 +123,8 @@ fn run(options: &Options) -> Result<Outcome> {
     if let Some(users) = &users {
         users.compare_with(&options.target)?.text.lines().for_each(|line| progress.warn(line));
     }
-    let shared = Arc::new(Shared::new(options, shards.len().max(1)));
+    let evictions = evictions::Evictions::watch(&options.target)?;
+    let shared = Arc::new(Shared::new(options, shards.len().max(1), &evictions));
     let mut import = Import::new(&shared);
     let followed = match shards.is_empty() {
         true => import.import_source(options, None, &mut target, &mut progress),
@@ -132,6 +134,7 @@ fn run(options: &Options) -> Result<Outcome> {
     match followed {
         Ok(followed) => {
             let mut outcome = import.outcome(&target, followed, &progress);
+            outcome.text.extend(evictions.warning());
             if let Some(users) = &users {
                 let of_users = users.compare_with(&options.target)?;
                 outcome.text += &of_users.text;

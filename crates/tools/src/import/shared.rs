@@ -1,5 +1,6 @@
 //! What the threads of an import share: the one flush, the first failure, and whether the target is in sync.
 
+use super::evictions::Evictions;
 use super::progress::Progress;
 use super::target::Target;
 use super::{Existing, Options, Source, stop_on_signals};
@@ -16,6 +17,7 @@ pub(super) struct Shared {
     must_flush: AtomicBool,
     /// Whether the target may hold keys that are not this import's.
     pub(super) keeps_keys: bool,
+    evictions: Option<Evictions>,
     has_failed: AtomicBool,
     stop: Arc<AtomicBool>,
     state: Mutex<State>,
@@ -31,7 +33,7 @@ struct State {
 }
 
 impl Shared {
-    pub(super) fn new(options: &Options, sources: usize) -> Shared {
+    pub(super) fn new(options: &Options, sources: usize, evictions: &Evictions) -> Shared {
         let source = match &options.source {
             Source::File(path) => path.display().to_string(),
             Source::Primary(address) | Source::Scan(address) => address.to_string(),
@@ -41,6 +43,7 @@ impl Shared {
             target: options.target.to_string(),
             must_flush: AtomicBool::new(options.existing == Existing::Flush),
             keeps_keys: options.existing == Existing::Replace,
+            evictions: Some(evictions.clone()),
             state: Mutex::new(State { behind: sources, ..State::default() }),
             ..Shared::default()
         }
@@ -119,9 +122,10 @@ impl Shared {
             0 => format!("caught up: {target} is in sync with {source}. To switch over"),
             _ => format!("incomplete: {target} follows {source} but lacks what it refused. To switch anyway"),
         };
+        let warning = self.evictions.as_ref().and_then(Evictions::warning).unwrap_or_default();
         process::console::inform(&format!(
             "{verdict}, stop writes to the source, interrupt this command (Ctrl-C), and point the \
-             application at {target} once the command has exited.\n"
+             application at {target} once the command has exited.\n{warning}"
         ));
     }
 }
