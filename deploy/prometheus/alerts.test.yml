@@ -133,6 +133,10 @@ tests:
       - {series: 'hypercache_memory_eviction_enabled{job="hypercache",node="node-1"}', values: 0+0x9 0+0x60}
       - {series: 'hypercache_memory_pressure{job="hypercache",node="node-2"}', values: 1+0x9 1+0x60}
       - {series: 'hypercache_memory_eviction_enabled{job="hypercache",node="node-2"}', values: 1+0x9 1+0x60}
+      - {series: 'hypercache_memory_pressure{job="hypercache",node="node-3"}', values: 0.96+0x70}
+      - {series: 'hypercache_memory_eviction_enabled{job="hypercache",node="node-3"}', values: 0+0x70}
+      - {series: 'hypercache_compression_reducible_bytes{job="hypercache",node="node-3"}', values: 50+0x70}
+      - {series: 'hypercache_memory_max_bytes{job="hypercache",node="node-3"}', values: 100+0x70}
     alert_rule_test:
       - {alertname: HyperCacheMemoryFull, eval_time: 14m}
       - alertname: HyperCacheMemoryFull

@@ -81,7 +81,9 @@ groups:
         annotations:
           summary: "{{ $labels.node }} keeps answering INDOUBT."
       - alert: HyperCacheMemoryFull
-        expr: hypercache_memory_pressure > 0.9 and hypercache_memory_eviction_enabled == 0
+        expr: >-
+          hypercache_memory_pressure > 0.9 and hypercache_memory_eviction_enabled == 0
+          unless hypercache_memory_pressure - hypercache_compression_reducible_bytes / hypercache_memory_max_bytes <= 0.9
         for: 5m
         labels: {severity: warning}
         annotations:

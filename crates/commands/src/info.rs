@@ -118,6 +118,8 @@ pub struct CompressionInfo {
     pub values: store::compression::CompressedTotals,
     /// Bytes of the values that are plain because they are in frequent use.
     pub hot_bytes: u64,
+    /// About the bytes that compressing further values would free.
+    pub reducible_bytes: u64,
     /// Dictionaries.
     pub dictionaries: u64,
     /// Their bytes.

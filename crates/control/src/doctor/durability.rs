@@ -94,7 +94,7 @@ pub(super) fn no_backup(facts: &Facts) -> Option<Finding> {
                 "No backup is scheduled, and no running node has made one in the last {BACKUP_HOURS_MAX} hours. \
                  Replicas and logs do not undo a FLUSHALL."
             ),
-            "Add backup-schedule and backup-location to every node's file, and restart them one at a time. Until then, take one by hand:",
+            "Add backup-schedule and backup-location to every node's file, and restart them one at a time. Until then, take one by hand, with rediss://HOST:PORT if clients use TLS:",
         )
         .with_command("hypercache backup FILE --from HOST:PORT")
     })

@@ -29,7 +29,7 @@ pub struct NodeReport {
     pub(super) tunnels: BTreeMap<String, String>,
     pub(super) clients: u64,
     pub(super) clients_max: u64,
-    /// What `maxmemory` limits, that limit, and what the container or machine has.
+    /// What `maxmemory` limits and compression cannot free, that limit, and what the container or machine has.
     pub(super) used_bytes: u64,
     pub(super) limit_bytes: u64,
     pub(super) available_bytes: u64,
@@ -87,7 +87,10 @@ pub(crate) fn of_data_plane(shared: &Shared) -> NodeReport {
         workers: shared.workers() as u64,
         clients: info.clients.connected,
         clients_max: info.clients.maxclients,
-        used_bytes: info.memory.used.saturating_sub(info.memory.startup),
+        used_bytes: info
+            .memory
+            .used
+            .saturating_sub(info.memory.startup + info.memory.compression.reducible_bytes),
         limit_bytes: info.memory.maxmemory,
         available_bytes: info.memory.available,
         shares_memory: info.server.boot_id != 0 && process::memory_limit::of_container().is_none(),

@@ -23,6 +23,11 @@ pub(super) fn write(text: &mut Text, memory: &MemoryInfo) {
             compression.hot_bytes,
         ),
         (
+            "hypercache_compression_reducible_bytes",
+            "About how much memory compression can still free.",
+            compression.reducible_bytes,
+        ),
+        (
             "hypercache_compression_dictionary_bytes",
             "Memory of the dictionaries.",
             compression.dictionary_bytes,

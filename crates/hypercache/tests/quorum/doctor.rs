@@ -90,6 +90,24 @@ fn keys_in_stores_with_a_policy_of_their_own_need_none_of_the_node() {
 }
 
 #[test]
+fn a_node_is_full_only_once_compression_can_free_no_more() {
+    let node = Process::start("server", "one", None, &["--maxmemory", "16mb"]);
+    wait_until(&node, is_ready);
+    let is_full = |node: &Process| doctor(node, &[]).1.iter().any(|it| it["name"] == "memory-full");
+    let mut client = node.client();
+    let script = "for i = 1, 100 do
+        local key = redis.sha1hex(ARGV[1] .. ':' .. i)
+        redis.call('SET', key, string.rep('<li>an item of ' .. key .. ' in a dull list</li>', 20))
+    end";
+    let mut batches = (0..).map(|batch: u32| client.ask(&["EVAL", script, "0", &batch.to_string()]));
+    // As plain values, these take more than the limit.
+    assert!(batches.by_ref().take(120).all(|reply| reply == "(nil)"));
+    wait_until(&node, |node| !is_full(node));
+    assert!(batches.find(|reply| reply != "(nil)").unwrap().contains("OOM"));
+    wait_until(&node, is_full);
+}
+
+#[test]
 fn frequent_delays_and_rounds_of_latency_doctor_are_findings() {
     let nodes = cluster(&["one", "two", "three"], &["--lease-ms", "6000"]);
     wait_formed(&nodes.iter().collect::<Vec<_>>());

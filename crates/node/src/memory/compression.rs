@@ -166,6 +166,7 @@ impl Compression {
             is_running: self.is_running(),
             values,
             hot_bytes: self.compressor.hot_bytes(),
+            reducible_bytes: self.usage.reducible_bytes(),
             dictionaries: self.compressor.dictionaries(),
             dictionary_bytes: self.compressor.dictionary_bytes(),
         }
