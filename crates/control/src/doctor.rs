@@ -70,6 +70,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("partitions-unavailable", availability::partitions_unavailable),
     ("node-down", availability::node_down),
     ("node-silent", availability::node_silent),
+    ("duplicate-names", availability::duplicate_names),
     ("broken-path", availability::broken_path),
     ("no-failover", availability::no_failover),
     ("voters-in-one-zone", availability::voters_in_one_zone),

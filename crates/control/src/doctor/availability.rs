@@ -1,6 +1,8 @@
 //! Checks of whether the cluster serves, and would after a failure.
 
 use super::Finding;
+use std::collections::BTreeSet;
+
 use super::facts::{Facts, list};
 
 /// Fewer voters have no majority once one is lost.
@@ -59,6 +61,19 @@ pub(super) fn node_silent(facts: &Facts) -> Option<Finding> {
     Some(Finding::warning(
         format!("No answer came from {names}, so the other findings are incomplete."),
         "Check the CPU, swap and network there, and ask again.",
+    ))
+}
+
+pub(super) fn duplicate_names(facts: &Facts) -> Option<Finding> {
+    let mut seen = BTreeSet::new();
+    let names = facts.reports().map(|(node, _)| &node.name[..]);
+    let repeated: BTreeSet<&str> = names.filter(|name| !seen.insert(*name)).collect();
+    Some(Finding::warning(
+        format!(
+            "Several running members are named {}, and each holds a part of the keys.",
+            list(repeated.into_iter())?
+        ),
+        "Give each node its own node-id. If one has joined by mistake, do not kill it, but run `hypercache cluster leave` on its machine.",
     ))
 }
 

@@ -44,7 +44,7 @@ pub(super) fn copies_in_one_zone(facts: &Facts) -> Option<Finding> {
         format!(
             "{count} of {all} partitions have all their copies {domain}. If that fails, their keys are lost."
         ),
-        "Spread the nodes over three machines or zones. Restart them one at a time, each with the name of its own:",
+        "Spread the nodes over three machines or zones. Restart them one at a time, each with the name of its own as zone, in its file or as a flag:",
     );
     Some(finding.with_command("hypercache server --config FILE --zone ZONE"))
 }

@@ -103,6 +103,7 @@ const CASES: &[Case] = &[
         (it.nodes[2].is_alive, it.nodes[2].report) = (false, None);
     }),
     ("node-silent", Warning, "from node-3,", |it| it.nodes[2].report = None),
+    ("duplicate-names", Warning, "are named node-1,", |it| it.nodes[2].name = "node-1".to_owned()),
     ("broken-path", Warning, "node-2 reaches node-1 only through node-3", |it| {
         report(it).tunnels.insert("node-1".into(), "node-3".into());
     }),
