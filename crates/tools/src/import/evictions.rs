@@ -24,7 +24,7 @@ impl Evictions {
             Ok(now) => (now? > before).then(|| {
                 format!(
                     "warning: {target} has evicted keys for lack of memory, so it does not have all of them. \
-                     To keep all, raise its maxmemory and load them again\n"
+                     To keep all, raise its maxmemory and load them again with --flush\n"
                 )
             }),
             Err(error) => Some(format!("warning: {target} could not be asked for evictions: {error:#}\n")),

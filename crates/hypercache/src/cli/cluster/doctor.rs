@@ -38,10 +38,11 @@ pub(super) fn run(client: &AdminClient, matches: &ArgMatches) -> Result<ExitCode
     let ignored: Vec<&String> = matches.get_many("ignore").into_iter().flatten().collect();
     findings.retain(|finding| !ignored.iter().any(|name| finding["name"] == name.as_str()));
     for command in findings.iter_mut().filter_map(|finding| finding.get_mut("command")) {
-        if let Value::String(command) = command
-            && ["hypercache cluster ", "hypercache top "].iter().any(|it| command.starts_with(it))
-        {
-            *command += &connection_flags(matches);
+        let Value::String(command) = command else { continue };
+        if ["hypercache cluster ", "hypercache top "].iter().any(|it| command.starts_with(it)) {
+            *command += &given_flags(matches, &["http", "cacert", "cert", "key", "sni"]);
+        } else if command.starts_with("hypercache backup ") {
+            *command += &given_flags(matches, &["cacert", "cert", "key"]);
         }
     }
     let code = match findings.iter().any(|finding| finding["severity"] == "critical") {
@@ -54,10 +55,9 @@ pub(super) fn run(client: &AdminClient, matches: &ArgMatches) -> Result<ExitCode
     Ok(if printed == ExitCode::SUCCESS { ExitCode::from(code) } else { printed })
 }
 
-/// The flags with which the doctor has reached the node, for a shell. The password is not repeated.
-fn connection_flags(matches: &ArgMatches) -> String {
-    let names = ["http", "cacert", "cert", "key", "sni"].into_iter();
-    let given = names.filter(|name| matches.value_source(name) == Some(ValueSource::CommandLine));
+/// Those of these flags with which the doctor has reached the node, for a shell.
+fn given_flags(matches: &ArgMatches, names: &[&str]) -> String {
+    let given = names.iter().filter(|name| matches.value_source(name) == Some(ValueSource::CommandLine));
     let flags = given.filter_map(|name| {
         let value = matches.get_one::<String>(name)?;
         Some(match value.chars().all(|it| it.is_ascii_alphanumeric() || "-_./:".contains(it)) {
