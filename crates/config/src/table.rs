@@ -316,7 +316,7 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Network, "advertise-shard-port", Kind::Port, "0",
         "TCP port at which cluster clients reach shard-port, if that is mapped. 0 means shard-port."),
     Directive::new(Network, "cluster-announce-hostname", Kind::Host, "",
-        "Host name that CLUSTER SLOTS, SHARDS, NODES and MOVED give for this node, in place of its address.").redis(),
+        "Host name that CLUSTER SLOTS, SHARDS, NODES, MOVED and SENTINEL give for this node, in place of its address.").redis(),
     Directive::new(Network, "cluster-announce-ip", Kind::AddressOrNone, "",
         "Address that cluster clients are told to use, if it is not advertise-address.").redis(),
     Directive::new(Network, "cluster-announce-port", Kind::Port, "0",
