@@ -173,12 +173,8 @@ fn unsupported_keys_are_skipped_on_request() {
 
     let expiring = [&rdb[..9], b"\xfc", &3_000_000_000_000_u64.to_le_bytes(), &rdb[9..]].concat();
     let replaced = [expiring, aof("SET seen text KEEPTTL")].concat();
-    let mut node = start_with(&[("appendonly.aof", &replaced)], &["--skip-unsupported-keys", "yes"]);
-    again(&mut node).check(&[
-        ("GET seen", "text"),
-        ("PEXPIRETIME seen", "3000000000000"),
-        ("TAG.LIST seen", ""),
-    ]);
+    let node = start_with(&[("appendonly.aof", &replaced)], &["--skip-unsupported-keys", "yes"]);
+    ready(&node).check(&[("GET seen", "text"), ("PEXPIRETIME seen", "3000000000000"), ("TAG.LIST seen", "")]);
 
     let unknown = [rdb, &aof("NEWCOMMAND a")].concat();
     let mut node = start_with(&[("appendonly.aof", &unknown)], &["--skip-unsupported-keys", "yes"]);
