@@ -13,7 +13,6 @@ use replay::{Cache, Unit};
 use std::hint::black_box;
 use stdx::hash::mix64;
 use stdx::{Clock, Mono, Random};
-use store::evictable::Group;
 use store::eviction::Policy;
 
 #[global_allocator]
@@ -88,9 +87,9 @@ fn write(cache: &mut Cache, (newest, keys): (&mut u64, u64), clock: &Clock) -> f
         return 0.0;
     }
     let before = clock.mono();
-    let victim = cache.evictor.victim(&mut Group::new(&mut cache.partitions, replay::START));
+    let victim = cache.victim().expect("there are keys");
     let took = clock.mono().since(before);
-    cache.evict(victim.expect("there are keys"));
+    cache.evict(victim);
     took.as_nanos() as f64 / 1_000.0
 }
 

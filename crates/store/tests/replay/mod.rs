@@ -111,14 +111,20 @@ impl Cache {
 
     /// Evicts until the limit is kept.
     pub(crate) fn shrink(&mut self) {
-        while self.used > self.limit {
-            let Some(token) = self.evictor.victim(&mut Group::new(&mut self.partitions, self.now)) else {
-                if self.evictor.is_empty() {
-                    break;
-                }
-                continue;
-            };
+        while self.used > self.limit
+            && let Some(token) = self.victim()
+        {
             self.evict(token);
+        }
+    }
+
+    /// Asks until the evictor has found one, since it does only so much work for each call.
+    pub(crate) fn victim(&mut self) -> Option<Token> {
+        loop {
+            let victim = self.evictor.victim(&mut Group::new(&mut self.partitions, self.now));
+            if victim.is_some() || self.evictor.is_empty() {
+                return victim;
+            }
         }
     }
 
