@@ -17,8 +17,13 @@ connection = redis.Redis(HOST, port, db=db)
 queue = Queue(connection=connection)
 
 
+class Worker(SimpleWorker):
+    def unsubscribe(self):
+        """RQ would wait a minute for its listening thread, whenever the reply beats its request to stop that."""
+
+
 def work():
-    SimpleWorker([queue], connection=connection).work(burst=True, logging_level="WARNING")
+    Worker([queue], connection=connection).work(burst=True, logging_level="WARNING")
 
 
 began = time.monotonic()
