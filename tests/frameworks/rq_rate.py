@@ -19,7 +19,7 @@ queue = Queue(connection=connection)
 
 class Worker(SimpleWorker):
     def unsubscribe(self):
-        """RQ would wait a minute for its listening thread, whenever the reply beats its request to stop that."""
+        """RQ would wait a minute for its listening thread, if the reply comes before it stops that."""
 
 
 def work():
