@@ -103,9 +103,14 @@ fn a_restore_and_an_import_say_that_keys_with_a_ttl_were_evicted() {
         let target = &cluster(1, &flags)[0];
         let mut import = crate::support::program();
         import.arg("import").arg(&*file).args(["--flush", "--to", &crate::address(target)]);
-        for mut command in [restore(&file, target), import] {
+        let mut adding = restore(&file, target);
+        adding.arg("--missing");
+        for (mut command, flag) in
+            [(restore(&file, target), "--flush"), (import, "--flush"), (adding, "--missing")]
+        {
             let said = succeeds(&mut command);
             assert_eq!(said.contains("has evicted keys"), evicts, "{said}");
+            assert_eq!(said.contains(&format!("load them again with {flag}")), evicts, "{said}");
             assert_eq!(target.client().ask(&["DBSIZE"]) != "300", evicts);
         }
     }

@@ -57,7 +57,7 @@ impl Checked {
     pub(super) fn restore(self, options: &Options) -> Result<Outcome> {
         let address = &options.target;
         let mut target = Target::connect(address, options.connections)?;
-        let evictions = Evictions::watch(address)?;
+        let evictions = Evictions::watch(address, options.existing)?;
         target.must_serve_all_keys()?;
         target.refusals.keeps_existing = options.existing == Existing::Keep;
         let stores = Stores::plan(&self.contents, &target, address)
@@ -80,11 +80,7 @@ impl Checked {
         let mut progress = Progress::begin();
         let loaded = self.load(&mut target, &stores, options.has_users.then_some(&kept[..]), &mut progress);
         progress.end_line();
-        let flag = match options.existing {
-            Existing::Replace => "--replace",
-            Existing::Keep => "--missing",
-            Existing::Refuse | Existing::Flush => "--flush",
-        };
+        let flag = options.existing.flag_to_repeat();
         let mut outcome = loaded.map_err(|error| {
             anyhow!("{error:#}\n{address} has only part of the backup: restore it again with {flag}")
         })?;

@@ -1,5 +1,6 @@
 //! Notices that the target has evicted keys during a load, which no reply shows.
 
+use super::Existing;
 use super::address::Address;
 use super::link::{Link, LinkError};
 use anyhow::Result;
@@ -8,23 +9,24 @@ use anyhow::Result;
 #[derive(Clone)]
 pub(crate) struct Evictions {
     target: Address,
+    existing: Existing,
     before: Option<u64>,
 }
 
 impl Evictions {
     /// Before anything is loaded.
-    pub(crate) fn watch(target: &Address) -> Result<Evictions> {
-        Ok(Evictions { target: target.clone(), before: evicted_keys(target)? })
+    pub(crate) fn watch(target: &Address, existing: Existing) -> Result<Evictions> {
+        Ok(Evictions { target: target.clone(), existing, before: evicted_keys(target)? })
     }
 
     /// A line for the user, if keys have been evicted since, or if that cannot be found out any more.
     pub(crate) fn warning(&self) -> Option<String> {
-        let (target, before) = (&self.target, self.before?);
+        let (target, before, flag) = (&self.target, self.before?, self.existing.flag_to_repeat());
         match evicted_keys(target) {
             Ok(now) => (now? > before).then(|| {
                 format!(
                     "warning: {target} has evicted keys for lack of memory, so it does not have all of them. \
-                     To keep all, raise its maxmemory and load them again with --flush\n"
+                     To keep all, raise its maxmemory and load them again with {flag}\n"
                 )
             }),
             Err(error) => Some(format!("warning: {target} could not be asked for evictions: {error:#}\n")),

@@ -79,6 +79,17 @@ pub(crate) enum Existing {
     Flush,
 }
 
+impl Existing {
+    /// The flag with which to load again. It deletes no key that the first attempt was told to keep.
+    pub(crate) fn flag_to_repeat(self) -> &'static str {
+        match self {
+            Existing::Replace => "--replace",
+            Existing::Keep => "--missing",
+            Existing::Refuse | Existing::Flush => "--flush",
+        }
+    }
+}
+
 /// The options of an import.
 #[derive(Clone, Debug)]
 struct Options {
@@ -123,7 +134,7 @@ fn run(options: &Options) -> Result<Outcome> {
     if let Some(users) = &users {
         users.compare_with(&options.target)?.text.lines().for_each(|line| progress.warn(line));
     }
-    let evictions = evictions::Evictions::watch(&options.target)?;
+    let evictions = evictions::Evictions::watch(&options.target, options.existing)?;
     let shared = Arc::new(Shared::new(options, shards.len().max(1), &evictions));
     let mut import = Import::new(&shared);
     let followed = match shards.is_empty() {
@@ -144,7 +155,7 @@ fn run(options: &Options) -> Result<Outcome> {
         }
         Err(error) if target.keys == 0 && import.replayed == 0 => Err(error),
         Err(error) => {
-            let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
+            let flag = options.existing.flag_to_repeat();
             Err(anyhow!(
                 "{error:#}\n{} has only part of the data: run the import again with {flag}",
                 options.target
