@@ -1,9 +1,8 @@
 //! Checks of whether the cluster serves, and would after a failure.
 
 use super::Finding;
-use std::collections::BTreeSet;
-
 use super::facts::{Facts, list};
+use std::collections::BTreeSet;
 
 /// Fewer voters have no majority once one is lost.
 const VOTERS_MIN: usize = 3;
