@@ -8,10 +8,12 @@
 //! same few, and most could not be reached.
 
 mod links;
+mod seen;
 #[cfg(test)]
 mod tests;
 
 use self::links::Links;
+use self::seen::Seen;
 use super::field::VectorField;
 use super::point::{PREFETCHED_AHEAD, Point};
 use roaring::RoaringBitmap;
@@ -169,11 +171,12 @@ impl Graph {
             slack: None,
             accepts: &|_| true,
         };
-        let mut entry = self.descend(&goal.distance, top);
+        let seen = &mut Seen::new(self.nodes.len());
+        let mut entry = self.descend(&goal.distance, top, seen);
         let mut links = vec![Vec::new(); top + 1];
         for level in (0..=top).rev() {
             if let Some(from) = entry.filter(|from| self.at(from.id(), level).is_some()) {
-                let (found, _) = self.walk(&goal, from, level);
+                let (found, _) = self.walk(&goal, from, level, seen);
                 links[level] = self.diverse(&found, level, self.field.links * 3 / 2);
                 entry = found.first().copied();
             }
@@ -204,18 +207,24 @@ impl Graph {
         let distance = |_, other: &Point| point.rough_distance(other);
         let slack = radius.and(self.field.range_slack());
         let goal = Goal { distance, ef, radius: radius.unwrap_or(f32::MIN), slack, accepts };
-        let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0)?, 0);
+        let seen = &mut Seen::new(self.nodes.len());
+        let (found, has_ended) = self.walk(&goal, self.descend(&goal.distance, 0, seen)?, 0, seen);
         let is_within = |it: &Near| radius.is_none_or(|radius| it.distance() <= radius);
         has_ended.then(|| found.into_iter().take_while(is_within).map(Near::id).collect())
     }
 
     /// The nearest node above a level, or else the top one.
-    fn descend(&self, distance: &impl Distance, to: usize) -> Option<Near> {
+    fn descend(&self, distance: &impl Distance, to: usize, seen: &mut Seen) -> Option<Near> {
         let &(top, entry) = self.by_level.last()?;
         let mut best = Near::new(distance(entry, self.point(entry)), entry);
+        // Neighbours share many links, and a node that was measured cannot be nearer than the best.
+        seen.restart(entry);
         for level in (to + 1..=top.into()).rev() {
-            while let Some(nearer) =
-                self.measured_links(distance, best.id(), level).min().filter(|it| *it < best)
+            while let Some(nearer) = self
+                .measured(distance, seen.insert_all(self.links(best.id(), level)), level)
+                .map(|(near, _)| near)
+                .min()
+                .filter(|it| *it < best)
             {
                 best = nearer;
             }
@@ -224,16 +233,17 @@ impl Graph {
     }
 
     /// The nodes, the nearest first, and false if it has given up.
-    fn walk(&self, goal: &Goal<'_, impl Distance>, from: Near, level: usize) -> (Vec<Near>, bool) {
+    fn walk(
+        &self,
+        goal: &Goal<'_, impl Distance>,
+        from: Near,
+        level: usize,
+        seen: &mut Seen,
+    ) -> (Vec<Near>, bool) {
         let (&Goal { ref distance, ef, accepts, .. }, edge) = (goal, Near::new(goal.radius, u32::MAX));
-        let mut seen = vec![0u64; self.nodes.len().div_ceil(64)];
-        let mut is_new = |id: u32| {
-            let (word, bit) = (&mut seen[id as usize / 64], 1 << (id % 64));
-            std::mem::replace(word, *word | bit) & bit == 0
-        };
-        is_new(from.id());
-        let (mut fresh, mut measured) = (vec![0; self.links_max(level)], 0);
-        let room = ef.min(MEASURED_MAX) + fresh.len();
+        let mut measured = 0;
+        seen.restart(from.id());
+        let room = ef.min(MEASURED_MAX) + self.links_max(level);
         let (mut open, mut found) = (BinaryHeap::with_capacity(2 * room), BinaryHeap::with_capacity(room));
         // With the slack, this falls as nearer nodes are found.
         let bound_by = |near: Near| {
@@ -250,14 +260,9 @@ impl Graph {
         while let Some(Reverse(next)) =
             open.pop().filter(|it| it.0 <= bound && is_near(&found, &it.0) && measured < MEASURED_MAX)
         {
-            // Without a branch, which no processor could predict.
-            let mut len = 0;
-            for &id in self.links(next.id(), level) {
-                fresh[len] = id;
-                len += usize::from(is_new(id));
-            }
-            measured += len;
-            for (near, node) in self.measured(distance, &fresh[..len], level) {
+            let fresh = seen.insert_all(self.links(next.id(), level));
+            measured += fresh.len();
+            for (near, node) in self.measured(distance, fresh, level) {
                 if near > bound || !is_near(&found, &near) {
                     continue;
                 }
@@ -287,7 +292,8 @@ impl Graph {
             return self.set_links(from, level, &[own, &[to]].concat());
         }
         let mut all: Vec<Near> = self
-            .measured_links(&link_distance(from, self.point(from)), from, level)
+            .measured(&link_distance(from, self.point(from)), own, level)
+            .map(|(near, _)| near)
             .chain([self.near(from, to)])
             .collect();
         all.sort_unstable();
@@ -309,10 +315,6 @@ impl Graph {
             }
         }
         chosen
-    }
-
-    fn measured_links(&self, distance: &impl Distance, of: u32, level: usize) -> impl Iterator<Item = Near> {
-        self.measured(distance, self.links(of, level), level).map(|(near, _)| near)
     }
 
     /// The nodes that these links lead to. Each look-up is a pass of its own, so that its cache misses overlap.
