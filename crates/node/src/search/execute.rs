@@ -45,7 +45,6 @@ pub(crate) struct Search {
     pub(crate) room: Room,
     pub(crate) locks: Arc<PartitionLocks>,
     pub(crate) index: Arc<LiveIndex>,
-    pub(crate) routes: Vec<Route>,
     /// See [`partitions_of`].
     pub(crate) partitions: Vec<bool>,
     pub(crate) seed: u64,
@@ -74,6 +73,8 @@ pub(crate) struct Status {
 
 pub(crate) struct SearchJob {
     pub(crate) search: Arc<Search>,
+    /// Those of its request, if that has had to wait for it.
+    pub(crate) routes: Vec<Route>,
     /// Until it has a result.
     running: Option<Job<'static, search::Result<Vec<u8>>>>,
     /// An encoded [`Partial`].
@@ -99,6 +100,7 @@ impl SearchJob {
                 if found.len() > room_bytes { Err(search::too_large(found.len())) } else { Ok(found) }
             })),
             search,
+            routes: Vec::new(),
             result: None,
             began: now,
             held_bytes: 0,

@@ -29,7 +29,7 @@ const WHOLE_SHARE_LEN_MIN: usize = 8;
 pub(crate) struct WholeShare {
     primary: NodeId,
     pub(crate) partitions: Vec<PartitionId>,
-    pub(crate) routes: Vec<Route>,
+    pub(crate) routes: Arc<[Route]>,
 }
 
 /// One version of the map, made quick to look up.

@@ -55,6 +55,7 @@ use protocol::Reply;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use stdx::{PartitionId, Random};
 
 /// Most deferred commands per worker; further ones are refused at once.
@@ -192,10 +193,13 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     };
     let routes = |env: &Env| match partitions[..] {
         [id] => Routes::inline([env.routing.route(id)]),
-        _ if let Some(share) = env.routing.whole_share(&partitions) => Routes::from(share.routes.clone()),
+        _ if let Some(share) = env.routing.whole_share(&partitions) => Routes::from(&share.routes[..]),
         _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
     };
     match destination {
+        Destination::Here if let Some(share) = worker.env.routing.whole_share(&partitions) => {
+            run_here(worker, call, &Arc::clone(&share.routes), out).ok()
+        }
         Destination::Here => run_here(worker, call, &routes(&worker.env), out).ok(),
         Destination::There(node) => {
             let link = worker.peers.link_to(node)?;

@@ -21,7 +21,7 @@ impl Search {
         pace: &mut Pace,
     ) -> search::Result<(Snapshot, Written)> {
         let (mut written, mut documents, mut bytes) = (Written::new(), Vec::new(), 0);
-        for partition in self.routes.iter().map(|route| route.partition) {
+        for (partition, _) in (0..).map(PartitionId).zip(&self.partitions).filter(|(_, is_own)| **is_own) {
             let (named, has_others) = self.named_keys(partition, id);
             let others = if has_others { self.all_keys(partition, id, pace).await? } else { Written::new() };
             for key in named.union(&others) {

@@ -36,7 +36,11 @@ impl LocalRunner<'_> {
         } else {
             Refusal::Locked(Blocker::Searches)
         };
-        if self.queues.searches.get(reply_to).is_none_or(|job| job.search.routes != routes) {
+        let mut job = if let Some(job) = self.queues.searches.get(reply_to).filter(|job| job.routes == routes)
+        {
+            job.result.as_ref().ok_or(waits)?;
+            self.queues.searches.take(reply_to).expect("it was just seen")
+        } else {
             self.queues.searches.take(reply_to);
             let share = SearchShare::decode(call.args.as_slice());
             let time_max = self.env.node.config.forward_timeout.mul_f64(TIME_SHARE);
@@ -64,12 +68,19 @@ impl LocalRunner<'_> {
             };
             let mut job = SearchJob::new(search, self.env.now, time_max);
             job.advance(self.env.now, &*self.env.node.platform);
-            self.queues.searches.keep(reply_to, job);
-        }
+            job
+        };
 
-        self.queues.searches.get(reply_to).and_then(|job| job.result.as_ref()).ok_or(waits)?;
-        let executed = self.executor(meta, reply_to, |executor| executor.end_search(routes))?;
-        match self.queues.searches.take(reply_to).and_then(|job| job.result).expect("it was just seen") {
+        let ended = match job.result {
+            Some(_) => self.executor(meta, reply_to, |executor| executor.end_search(routes)),
+            None => Err(waits),
+        };
+        let Ok(executed) = ended else {
+            job.routes = routes.to_vec();
+            self.queues.searches.keep(reply_to, job);
+            return ended;
+        };
+        match job.result.expect("it has ended") {
             Ok(found) => {
                 reply.array(1);
                 reply.bulk_owned(found);
@@ -107,7 +118,6 @@ impl LocalRunner<'_> {
             bytes_max: result_bytes_max(&self.env.memory.usage),
             room,
             locks: Arc::clone(&self.env.partition_locks),
-            routes: routes.to_vec(),
             phase,
             request: match self.queues.searches.parsed.take() {
                 None => request_of(op, arguments, &index.schema)?.map(Arc::new),
