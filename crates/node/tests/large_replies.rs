@@ -95,3 +95,31 @@ fn the_next_large_reply_gets_the_buffer_of_the_last() {
     assert!(capacity_for(b"small") > VALUE_BYTES);
     assert!(capacity_for(b"small") < VALUE_BYTES, "its replies are small now");
 }
+
+#[test]
+fn each_part_of_a_backup_gets_the_buffer_of_the_last() {
+    const MARKED_BYTES: usize = 30 * VALUE_BYTES;
+    let (mut linked, client) = cluster(1);
+    for key in 0..20 {
+        call(&mut linked, client, &[b"SET", &[key], &[0; VALUE_BYTES]]);
+    }
+    call(&mut linked, client, &[b"REPLCONF", b"capa", b"eof", b"rdb-only", b"1"]);
+    linked.turn(0, |worker| send(worker, client, &[b"SYNC"]));
+    let mut capacity_of_next_part = || {
+        linked.until_quiet();
+        let mut capacity = 0;
+        linked.turn(0, |worker| {
+            let output = worker.output(client).expect("open");
+            let len = output.len();
+            assert!(len > VALUE_BYTES, "{len}");
+            capacity = output.capacity();
+            output.clear();
+            output.reserve(MARKED_BYTES);
+            worker.count_io(client, 0, len as u64);
+            worker.trim(client);
+        });
+        capacity
+    };
+    assert!(capacity_of_next_part() < MARKED_BYTES);
+    assert!(capacity_of_next_part() >= MARKED_BYTES);
+}

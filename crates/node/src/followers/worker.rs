@@ -7,6 +7,7 @@ use self::backup::Backups;
 use crate::base::ReplyTo;
 use crate::wire::Message;
 use crate::worker::clients::Clients;
+use crate::worker::connection::spare_buffers::SpareBuffers;
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOuts;
 use crate::worker::queues::Queues;
@@ -17,6 +18,7 @@ pub(crate) struct Feeder<'w> {
     pub(crate) env: &'w mut Env,
     pub(crate) queues: &'w mut Queues,
     pub(crate) clients: &'w mut Clients,
+    pub(crate) spare_buffers: &'w mut SpareBuffers,
     pub(crate) fan_outs: &'w mut FanOuts,
     pub(crate) backups: &'w mut Backups,
     pub(crate) feeds: &'w mut feed::Feeds,

@@ -241,9 +241,11 @@ pub(crate) fn backup_answered(
 pub(crate) fn advance_backups(feeder: &mut Feeder<'_>) {
     for mut backup in std::mem::take(&mut feeder.backups.running) {
         let connection = feeder.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
-        let written = connection
-            .ok_or_else(|| "the client has disconnected".to_owned())
-            .and_then(|connection| backup.write(feeder.env, connection));
+        let written =
+            connection.ok_or_else(|| "the client has disconnected".to_owned()).and_then(|connection| {
+                feeder.spare_buffers.lend_output(connection);
+                backup.write(feeder.env, connection)
+            });
         if written == Ok(true) {
             feeder.clients.flush_now(feeder.queues, backup.connection);
         }

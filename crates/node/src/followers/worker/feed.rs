@@ -230,6 +230,7 @@ impl Feed {
             && connection.unread_bytes() <= UNREAD_BYTES_MAX;
         let before = connection.output.len();
         if let Some(replies) = self.replies.take() {
+            feeder.spare_buffers.lend_output(connection);
             self.take_replies(env, &replies, &mut connection.output)?;
         }
         if has_room && env.now.since(self.sent_at) > 2 * HEARTBEAT_PERIOD {

@@ -33,9 +33,16 @@ impl SpareBuffers {
         }
     }
 
-    /// Gives one to a connection whose last reply was large.
-    #[cold]
+    /// Gives one to a connection whose last output was large. Call it before more is written.
+    #[inline(always)]
     pub(crate) fn lend_output(&mut self, connection: &mut Connection) {
+        if connection.flow.wants_large_output {
+            self.lend_large_output(connection);
+        }
+    }
+
+    #[cold]
+    fn lend_large_output(&mut self, connection: &mut Connection) {
         connection.flow.wants_large_output = false;
         if connection.output.capacity() == 0 {
             connection.output = self.take(0).unwrap_or_default();

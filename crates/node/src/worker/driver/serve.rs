@@ -130,9 +130,7 @@ impl Worker {
         if connection.flow.has_overflow() {
             connection.refill_input();
         }
-        if connection.flow.wants_large_output {
-            self.spare_buffers.lend_output(connection);
-        }
+        self.spare_buffers.lend_output(connection);
     }
 
     /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns

@@ -23,8 +23,9 @@ use stdx::planted;
 /// Runs a step of backups or feeds, and sends its requests.
 #[cold]
 pub(crate) fn with_feeder<T>(worker: &mut Worker, step: impl FnOnce(&mut Feeder<'_>) -> T) -> T {
-    let Worker { env, queues, clients, fan_outs, backups, feeds, .. } = worker;
-    let mut feeder = Feeder { env, queues, clients, fan_outs, backups, feeds, requests: Vec::new() };
+    let Worker { env, queues, clients, spare_buffers, fan_outs, backups, feeds, .. } = worker;
+    let mut feeder =
+        Feeder { env, queues, clients, spare_buffers, fan_outs, backups, feeds, requests: Vec::new() };
     let outcome = step(&mut feeder);
     for (request, reply_to) in feeder.requests {
         match request {
