@@ -15,8 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::core::Core;
 use super::error::{MembershipError, refused};
 
-/// A lease can end before gossip has missed the dead. This is the longest wait for that, and how often it is checked.
-const GOSSIP_TIMEOUT: Duration = Duration::from_secs(7);
+/// A lease can end before gossip has missed the dead. These are the longest waits for a suspicion, and for its outcome.
+const SUSPICION_TIMEOUT: Duration = Duration::from_secs(7);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(25);
 const GOSSIP_PERIOD: Duration = Duration::from_millis(50);
 
 /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
@@ -49,30 +50,35 @@ pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String,
     ))
 }
 
-/// The voters that do not respond, if that leaves no majority.
+/// The voters that gossip calls down, if that leaves no majority. One that is only suspected may still refute that.
 async fn lost_voters(core: &Core, map: &ClusterMap) -> Result<Vec<NodeId>, MembershipError> {
-    let deadline = Instant::now() + GOSSIP_TIMEOUT;
+    let began = Instant::now();
     loop {
         if core.plane.may_serve(core.clock.mono()) {
             return refused("this node has a quorum: there is nothing to recover from");
         }
-        let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
-            core.raft.status().voters.iter().partition(|node| answers(core, **node));
-        if there.len() <= lost.len() {
-            return Ok(lost);
+        let (mut alive, mut suspected, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        for node in core.raft.status().voters {
+            match if node == core.me.node { Some(Seen::Alive) } else { core.gossip.state(node) } {
+                Some(Seen::Alive) => alive.push(node),
+                Some(Seen::Suspect) => suspected.push(node),
+                Some(Seen::Down | Seen::Left) | None => lost.push(node),
+            }
         }
-        if Instant::now() >= deadline {
+        let has_majority = alive.len() > suspected.len() + lost.len();
+        if alive.len() + suspected.len() <= lost.len() {
+            return Ok(lost);
+        } else if has_majority && began.elapsed() >= SUSPICION_TIMEOUT {
             return refused(format!(
                 "{} respond, which is a majority of the voters",
-                names(core, map, &there)
+                names(core, map, &alive)
             ));
+        } else if began.elapsed() >= OUTCOME_TIMEOUT {
+            let names = names(core, map, &suspected);
+            return refused(format!("gossip suspects {names}, but does not call them down yet: try again"));
         }
         sleep(GOSSIP_PERIOD).await;
     }
-}
-
-fn answers(core: &Core, node: NodeId) -> bool {
-    node == core.me.node || core.gossip.state(node) == Some(Seen::Alive)
 }
 
 fn names(core: &Core, map: &ClusterMap, nodes: &[NodeId]) -> String {

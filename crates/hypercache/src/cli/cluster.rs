@@ -23,6 +23,8 @@ use net::tls::Trust;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to accept that it or another one is taken out.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The node first waits until gossip calls the other voters down.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 
 const DELAY_SECONDS_MAX: u64 = 3_600;
 
@@ -140,7 +142,11 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
     let (action, matches) = matches.subcommand().expect("clap requires one of the subcommands");
-    let timeout = if matches!(action, "status" | "ready") { STATUS_TIMEOUT } else { CHANGE_TIMEOUT };
+    let timeout = match action {
+        "status" | "ready" => STATUS_TIMEOUT,
+        "recover" => RECOVERY_TIMEOUT,
+        _ => CHANGE_TIMEOUT,
+    };
     if action == "leave"
         && let Some(seconds) = matches.get_one::<u64>("delay")
     {

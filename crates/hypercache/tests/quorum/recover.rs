@@ -125,6 +125,22 @@ fn recovery_can_begin_as_soon_as_the_status_shows_no_quorum() {
 }
 
 #[test]
+fn voters_that_are_only_suspected_are_not_given_up() {
+    let mut nodes = cluster(&["one", "two", "three"], &["--gossip-suspicion-ms", "60000"]);
+    nodes[2].kill();
+    nodes[1].pause();
+    wait_for_the_loss(&nodes[0], 1);
+    let said = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            nodes[1].resume();
+        });
+        nodes[0].refusal(&["cluster", "recover", "--force"])
+    });
+    assert!(said.contains("this node has a quorum"), "{said}");
+}
+
+#[test]
 fn survivors_find_each_other_with_what_they_have_in_memory() {
     let flags = ["--replication-factor", "3"];
     let mut nodes = cluster(&["one", "two", "three"], &flags);
