@@ -117,6 +117,19 @@ fn a_restore_and_an_import_say_that_keys_with_a_ttl_were_evicted() {
 }
 
 #[test]
+fn evictions_are_noticed_through_a_node_that_has_none_of_the_keys() {
+    let (source, file) = (&cluster(1, &[])[0], scratch_file());
+    let script = "for i = 1, 300 do redis.call('SET', '{one}' .. i, string.rep('x', 100000), 'EX', 3600) end";
+    source.client().ask(&["EVAL", script, "0"]);
+    succeeds(&mut backup(&file, source));
+    let flags = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--compression", "no"];
+    for target in &cluster(3, &flags) {
+        let said = succeeds(restore(&file, target).arg("--flush"));
+        assert!(said.contains("has evicted keys"), "{said}");
+    }
+}
+
+#[test]
 fn a_value_that_is_evicted_between_its_parts_is_not_left_truncated() {
     let source = &cluster(1, &[])[0];
     let dir = tempfile::tempdir().expect("a temporary directory");

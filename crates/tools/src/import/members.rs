@@ -6,7 +6,7 @@ use super::link::{Link, LinkError};
 pub(crate) const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub(crate) struct Node {
-    id: String,
+    pub(crate) id: String,
     pub(crate) host: String,
     pub(crate) port: u16,
 }
