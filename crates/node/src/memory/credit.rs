@@ -231,6 +231,12 @@ impl Credits {
         self.of_replicas.read().values().any(|account| account.credit.has_run_out())
     }
 
+    /// Whether writes would be refused for lack of victims, although keys have come since those were counted.
+    pub(super) fn refuse_by_old_survey(&self) -> bool {
+        self.of_replicas.read().values().any(|it| it.credit.refuses() && it.credit.used() > it.used_then)
+            && !planted("refuse-by-an-old-survey")
+    }
+
     pub(crate) fn is_asked_by(&self, primary: NodeId) -> bool {
         self.holdings.lock().of_primaries.contains_key(&primary)
     }

@@ -44,6 +44,23 @@ fn the_node_with_less_room_keeps_a_part_for_its_own_keys() {
 }
 
 #[test]
+fn an_empty_cache_that_is_filled_at_once_evicts_and_refuses_nothing() {
+    let test = || {
+        let mut cluster = unequal(2, 70, "allkeys-lru");
+        let (client, value) = (cluster.connect(0), "v".repeat(5_000));
+        let tag = cluster.key_on(0, "k");
+        cluster.run(Duration::from_millis(200));
+        cluster.net.stall(0, 1, true);
+        (0..100).for_each(|number| cluster.send(client, &format!("SET {{{tag}}}{number} {value}")));
+        cluster.run(Duration::from_millis(5));
+        cluster.net.stall(0, 1, false);
+        (0..100).for_each(|_| assert_eq!(crate::harness::client::text(&cluster.wait(client)), "OK"));
+    };
+    test();
+    assert!(fails_with("refuse-by-an-old-survey", test));
+}
+
+#[test]
 fn a_transaction_that_overwrites_keys_evicts_none() {
     let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
     let mut cluster = Cluster::settled(Setup { limited, others_limit: LIMIT, ..Setup::default() });

@@ -164,6 +164,9 @@ impl LimitEnforcer {
 
     #[inline(never)]
     fn make_room_at_replicas(&mut self, env: &Env, queues: &mut Queues, patience: Duration) {
+        if env.memory.eviction.evicts() && env.memory.credits.refuse_by_old_survey() {
+            env.memory.credits.survey_victims(&env.routing, &env.limits, env.now);
+        }
         let (_, count) = evict(env, queues, (Pool::Replicated, env.memory.usage.limit()), patience);
         env.memory.credits.review();
         self.is_evicting = count > 0 && env.memory.credits.are_low();
