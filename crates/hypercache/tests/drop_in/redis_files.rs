@@ -176,6 +176,19 @@ fn unsupported_keys_are_skipped_on_request() {
     let node = start_with(&[("appendonly.aof", &replaced)], &["--skip-unsupported-keys", "yes"]);
     ready(&node).check(&[("GET seen", "text"), ("PEXPIRETIME seen", "3000000000000"), ("TAG.LIST seen", "")]);
 
+    // The value of `seen`, with a version and a checksum.
+    let payload = [b"\x07", &rdb[15..27], b"\x09\0\xee\xae\x06\xb8\x17\xb0\x23\x5b"].concat();
+    let mut restored = Vec::new();
+    for (key, at) in [("expiring", "3000000000000"), ("lasting", "0")] {
+        protocol::encode_command(
+            &mut restored,
+            &[b"RESTORE", key.as_bytes(), at.as_bytes(), &payload, b"ABSTTL"],
+        );
+        restored.extend(aof(&format!("SET {key} text KEEPTTL")));
+    }
+    let node = start_with(&[("appendonly.aof", &restored)], &["--skip-unsupported-keys", "yes"]);
+    ready(&node).check(&[("PEXPIRETIME expiring", "3000000000000"), ("PEXPIRETIME lasting", "-1")]);
+
     let unknown = [rdb, &aof("NEWCOMMAND a")].concat();
     let mut node = start_with(&[("appendonly.aof", &unknown)], &["--skip-unsupported-keys", "yes"]);
     node.exits(1);
