@@ -29,6 +29,14 @@ pub(super) fn dot_of_mixed(a: &[i8], b: &[f32]) -> f32 {
     )
 }
 
+/// The bytes are multiplied by the scale.
+pub(super) fn squared_distance_of_mixed(a: &[i8], scale: f32, b: &[f32]) -> f32 {
+    widest(
+        #[inline(always)]
+        || sum(a, b, |a, b| (f32::from(a) * scale - b) * (f32::from(a) * scale - b)),
+    )
+}
+
 /// No component is -128.
 #[inline]
 pub(super) fn dot_of_bytes(a: &[i8], b: &[i8]) -> i32 {
@@ -104,6 +112,7 @@ mod tests {
             let expected = portable_dot_of_bytes(&a, &b);
             assert_eq!((dot_of_bytes(&a, &b), dot(&x, &y)), (expected, expected as f32));
             assert_eq!(dot_of_mixed(&a, &y), expected as f32);
+            assert_eq!(squared_distance_of_mixed(&a, 1.0, &y), squared_distance(&x, &y));
             assert_eq!(squared_distance(&x, &y), dot(&x, &x) + dot(&y, &y) - 2.0 * dot(&x, &y));
         }
     }

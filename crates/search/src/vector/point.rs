@@ -1,6 +1,6 @@
 //! A vector as an index has it. A long one has one byte for each dimension, and only its key has it exactly.
 
-use super::distance::{dot, dot_of_bytes, dot_of_mixed, squared_distance};
+use super::distance::{dot, dot_of_bytes, dot_of_mixed, squared_distance, squared_distance_of_mixed};
 use super::field::{Metric, Vector, VectorField};
 use stdx::allocator::class_bytes;
 use stdx::prefetch::prefetch_address;
@@ -21,7 +21,8 @@ pub(super) const PREFETCHED_AHEAD: usize = 5;
 #[derive(Clone, PartialEq, Debug)]
 enum Components {
     Floats(Box<[f32]>, Metric),
-    /// Each is to be multiplied by the scale. Their distance follows from their product.
+    /// Each is to be multiplied by the scale, which fits them to the exact vector by least squares. So their difference
+    /// from that is at a right angle to them. Their distance follows from their product.
     Bytes(Box<[i8]>, f32),
 }
 
@@ -67,10 +68,10 @@ impl Point {
             / f32::from(i8::MAX);
         let bytes: Box<[i8]> =
             exact.iter().map(|it| ((it / scale + ROUNDER).to_bits() as i8).max(-i8::MAX)).collect();
-        let rounded: Vec<f32> = bytes.iter().map(|it| f32::from(*it) * scale).collect();
-        let error = squared_distance(exact, &rounded).sqrt().max(f32::MIN_POSITIVE);
-        let length = (dot_of_bytes(&bytes, &bytes) as f32).sqrt() * scale;
-        Point { components: Components::Bytes(bytes, scale), length, error }
+        let square = dot_of_bytes(&bytes, &bytes) as f32;
+        let scale = Some(dot_of_mixed(&bytes, exact) / square).filter(|it| it.is_finite()).unwrap_or(scale);
+        let error = squared_distance_of_mixed(&bytes, scale, exact).sqrt().max(f32::MIN_POSITIVE);
+        Point { components: Components::Bytes(bytes, scale), length: square.sqrt() * scale, error }
     }
 
     #[inline(always)]
@@ -108,23 +109,40 @@ impl Point {
     #[inline]
     pub(crate) fn estimate(&self, other: &Point) -> Estimate {
         let (distance, errors) = (self.rough_distance(other), self.error + other.error);
-        let error = if errors == 0.0 {
-            0.0
-        } else if matches!(self.components, Components::Floats(_, Metric::L2)) {
-            (2.0 * distance.sqrt() + errors) * errors + distance * ROUNDING_MAX + f32::MIN_POSITIVE
-        } else {
-            let rounding = (1.0 + self.length * other.length) * ROUNDING_MAX;
-            self.error * (other.length + other.error) + other.error * self.length + rounding
+        let error = match self.components {
+            _ if errors == 0.0 => 0.0,
+            Components::Floats(_, Metric::L2) => {
+                (2.0 * distance.sqrt() + errors) * errors + distance * ROUNDING_MAX + f32::MIN_POSITIVE
+            }
+            Components::Floats(..) => self.product_error(other, 1.0),
+            Components::Bytes(..) => {
+                self.product_error(other, sine(1.0 - distance, self.length * other.length))
+            }
         };
         if (distance + error).is_finite() { Estimate { distance, error } } else { Estimate::UNKNOWN }
+    }
+
+    /// The error of one counts only with the part of the other that has its direction, at most this share.
+    #[inline]
+    fn product_error(&self, other: &Point, share: f32) -> f32 {
+        let rounding = (1.0 + self.length * other.length) * ROUNDING_MAX;
+        (self.error * other.length + other.error * self.length) * share + self.error * other.error + rounding
+    }
+
+    /// That of an estimate with a vector like this one, at any angle.
+    pub(super) fn usual_error(&self) -> f32 {
+        match self.components {
+            Components::Floats(..) => self.estimate(self).error,
+            Components::Bytes(..) => self.product_error(self, self.likely_error_share()),
+        }
     }
 
     /// Slower, and with about half the error: it takes the exact vector of the other point.
     pub(crate) fn closer_estimate(&self, other: &Point, exact: &Vector) -> Estimate {
         let Components::Bytes(bytes, scale) = &self.components else { return self.estimate(other) };
-        let (distance, length) =
-            (1.0 - dot_of_mixed(bytes, &exact.single) * scale, other.length + other.error);
-        let error = self.error * length + (1.0 + self.length * length) * ROUNDING_MAX;
+        let (product, length) = (dot_of_mixed(bytes, &exact.single) * scale, other.length + other.error);
+        let (distance, lengths) = (1.0 - product, self.length * length);
+        let error = self.error * length * sine(product, lengths) + (1.0 + lengths) * ROUNDING_MAX;
         if (distance + error).is_finite() { Estimate { distance, error } } else { Estimate::UNKNOWN }
     }
 
@@ -170,6 +188,14 @@ impl Point {
     }
 }
 
+/// At least that of the angle between two vectors with these products of themselves and of their lengths.
+#[inline]
+fn sine(product: f32, lengths: f32) -> f32 {
+    // A product that went through a distance is only as precise as 1 is.
+    let cosine = ((product.abs() - f32::EPSILON) / lengths - ROUNDING_MAX).max(0.0);
+    (1.0 - cosine * cosine).max(0.0).sqrt()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -196,6 +222,31 @@ mod tests {
                     );
                 }
             }
+        }
+    }
+
+    #[test]
+    fn the_error_falls_with_the_angle_and_holds_where_the_vectors_differ_along_it() {
+        let words =
+            ["FLAT", "6", "TYPE", "FLOAT32", "DIM", "256", "DISTANCE_METRIC", "IP"].map(str::as_bytes);
+        let (field, mut random) =
+            (VectorField::parse(&mut Arguments(&words)).unwrap(), stdx::Random::seeded(1));
+        for size in [1e-4, 0.1, 1.0, 1e4] {
+            let numbers = (0..256).map(|_| (random.below(2_000) as f64 / 1e3 - 1.0) * size);
+            let a = field.prepared(numbers.collect()).unwrap();
+            let own = Point::new(&a, &field);
+            let Components::Bytes(bytes, scale) = &own.components else { panic!("it is not rounded") };
+            let errors = [0.0, 3.0, -30.0, 300.0, 1e5].map(|times| {
+                let moved = |(exact, byte): (&f32, &i8)| exact + times * (exact - f32::from(*byte) * scale);
+                let b =
+                    field.prepared(a.single.iter().zip(bytes).map(moved).map(f64::from).collect()).unwrap();
+                let (exact, other) = (field.distance(&a, &b), Point::new(&b, &field));
+                [own.closer_estimate(&other, &b), own.estimate(&other)].map(|estimate| {
+                    assert!((estimate.least()..=estimate.most()).contains(&exact), "{exact}, {estimate:?}");
+                    estimate.error / other.length
+                })
+            });
+            assert!(size < 1.0 || (0..2).all(|at| 5.0 * errors[1][at] < errors[4][at]), "{errors:?}");
         }
     }
 }

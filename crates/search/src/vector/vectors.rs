@@ -126,8 +126,7 @@ impl Vectors {
 
     /// Likewise all within a distance.
     pub(crate) fn within(&self, point: &Point, radius: f64, epsilon: Option<f64>) -> Option<Vec<u32>> {
-        let error = point.estimate(point).error * point.likely_error_share();
-        let reach = radius * (1.0 + epsilon.unwrap_or(self.field.epsilon)) + f64::from(error);
+        let reach = radius * (1.0 + epsilon.unwrap_or(self.field.epsilon)) + f64::from(point.usual_error());
         Some(self.slots_of(&self.graph.search(point, self.field.range_ef(), Some(reach as f32), &|_| true)?))
     }
 
