@@ -10,6 +10,7 @@ const LINKS_MAX: usize = 128;
 pub(crate) const EF_MAX: usize = 4_096;
 /// The least width of a walk into a range. Under inner product, the graph is linked by another distance than the walk's.
 const RANGE_EF: usize = 16;
+const RANGE_EF_WITH_SLACK: usize = 10;
 const INNER_PRODUCT_RANGE_EF: usize = 40;
 /// See [`VectorField::range_slack`]. With fewer dimensions, distances cost little and differ too much for that.
 const RANGE_SLACK: f32 = 1.6;
@@ -109,10 +110,10 @@ impl VectorField {
 
     /// The width of the walk that leads into a range.
     pub(super) fn range_ef(&self) -> usize {
-        self.ef_runtime.max(if self.metric == Metric::InnerProduct {
-            INNER_PRODUCT_RANGE_EF
-        } else {
-            RANGE_EF
+        self.ef_runtime.max(match self.range_slack() {
+            Some(_) => RANGE_EF_WITH_SLACK,
+            None if self.metric == Metric::InnerProduct => INNER_PRODUCT_RANGE_EF,
+            None => RANGE_EF,
         })
     }
 

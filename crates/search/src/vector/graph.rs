@@ -24,6 +24,8 @@ use stdx::prefetch::prefetch_address;
 
 /// A walk that has measured so many gives up, as under a filter that few pass.
 const MEASURED_MAX: usize = 16 * 1024;
+/// On the way down, a walk measures so many links at a time, and moves on as soon as one leads nearer.
+const DESCENT_STEP_LINKS: usize = 4;
 /// A neighbour is left out only if a chosen one is nearer to it by this factor (as in DiskANN).
 const PRUNING_SLACK: f32 = 1.1;
 
@@ -220,12 +222,10 @@ impl Graph {
         // Neighbours share many links, and a node that was measured cannot be nearer than the best.
         seen.restart(entry);
         for level in (to + 1..=top.into()).rev() {
-            while let Some(nearer) = self
-                .measured(distance, seen.insert_all(self.links(best.id(), level)), level)
-                .map(|(near, _)| near)
-                .min()
-                .filter(|it| *it < best)
-            {
+            while let Some(nearer) = self.links(best.id(), level).chunks(DESCENT_STEP_LINKS).find_map(|ids| {
+                let all = self.measured(distance, seen.insert_all(ids), level);
+                all.map(|(near, _)| near).min().filter(|it| *it < best)
+            }) {
                 best = nearer;
             }
         }
