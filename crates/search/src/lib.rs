@@ -36,7 +36,7 @@ pub use cursor::Cursor;
 pub use document::{Document, Extracted, Scalar};
 pub use index::{Index, Snapshot};
 pub use info::{Counts, reply_info};
-pub use pace::{Job, Pace, advance, finish};
+pub use pace::{Job, Pace, advance, finish, job};
 pub use partial::{Partial, SMALL_RESULT_BYTES, announced_bytes, too_large};
 pub use reply::{Merge, keys_found, reply_explained};
 pub use request::Request;

@@ -36,8 +36,15 @@ enum Kind<'a> {
     Term(TermReader<'a>),
     Expansion(Expansion<'a>),
     Ranges(Ranges<'a>),
-    /// The index of the segment, and the radius.
-    Within(&'a Share<'a>, u32, &'a Target, f64),
+    Within {
+        share: &'a Share<'a>,
+        /// Its index.
+        segment: u32,
+        target: &'a Target,
+        radius: f64,
+        /// By the graph; `None` if every candidate is measured.
+        proposed: Option<Bits>,
+    },
     /// The parts stay in the order of the query, so that every segment adds their scores alike.
     And {
         parts: Vec<Matcher<'a>>,
@@ -62,7 +69,8 @@ impl Matcher<'_> {
             Kind::Missing(present) => candidates - present.window(number),
             Kind::Term(term) => term.find(number, candidates, cost),
             Kind::Ranges(ranges) => ranges.find(number, candidates, cost),
-            Kind::Within(share, segment, target, radius) => {
+            Kind::Within { share, segment, target, radius, proposed } => {
+                let candidates = proposed.as_ref().map_or(candidates, |it| candidates & it.window(number));
                 share.within(target, *radius, *segment, number, candidates, cost)
             }
             Kind::And { parts, order, positions } => {
@@ -92,6 +100,7 @@ impl Matcher<'_> {
         match &mut self.kind {
             Kind::Listed(documents)
             | Kind::Expansion(Expansion { documents, .. })
+            | Kind::Within { proposed: Some(documents), .. }
             | Kind::Ranges(Ranges { documents: Some(documents), .. }) => documents.next_window(from),
             Kind::Term(term) => term.next_window(from),
             Kind::And { parts, order, .. } => parts[order[0]].next_window(from),

@@ -14,6 +14,12 @@ const COMPARISON_COST: usize = 25;
 /// Work that is done in slices.
 pub type Job<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// Makes the future in its place. It has kilobytes of room for its later states, which `Box::pin` would copy.
+#[inline(always)]
+pub fn job<'a, F: Future + Send + 'a>(work: impl FnOnce() -> F) -> Job<'a, F::Output> {
+    Pin::<Box<F>>::from(Box::write(Box::new_uninit(), work()))
+}
+
 /// Does one slice of a job, and returns its result if that has ended it.
 pub fn advance<T>(job: &mut Job<'_, T>) -> Option<T> {
     match job.as_mut().poll(&mut Context::from_waker(Waker::noop())) {

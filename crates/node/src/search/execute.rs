@@ -93,7 +93,7 @@ impl SearchJob {
         let search = Arc::new(search);
         let own = Arc::clone(&search);
         SearchJob {
-            running: Some(Box::pin(async move {
+            running: Some(search::job(move || async move {
                 let room_bytes = own.room_bytes();
                 let found = own.run(time_max).await?.encode(&mut Pace::default()).await;
                 // The size of groups is known only now.

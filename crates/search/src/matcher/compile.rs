@@ -6,7 +6,7 @@ use super::{Kind, Matcher, Scan};
 use crate::Result;
 use crate::cell::check_size;
 use crate::index::LiveSegment;
-use crate::pace::{Job, Pace};
+use crate::pace::{Job, Pace, job};
 use crate::query::{Condition, Matching, Proximity, Query};
 use crate::schema::NO_INDEX;
 use crate::score::Scorer;
@@ -31,8 +31,8 @@ pub(crate) struct Compiler<'a> {
     query: &'a Query,
     /// `None` if no scores are needed.
     scorer: Option<Scorer>,
-    /// By target: the documents that its graph proposes for a range, by segment; `None` if all are to be measured.
-    proposed: BTreeMap<usize, Option<Vec<Bits>>>,
+    /// A target, and the documents that its graph proposes for a range, by segment; `None` if all are to be measured.
+    proposed: Vec<(usize, Option<Vec<Bits>>)>,
     /// The index of the present segment.
     at: u32,
     needs_positions: bool,
@@ -56,7 +56,7 @@ impl<'a> Compiler<'a> {
             share,
             query,
             scorer,
-            proposed: BTreeMap::new(),
+            proposed: Vec::new(),
             at: 0,
             needs_positions: false,
             bytes: 0,
@@ -67,7 +67,7 @@ impl<'a> Compiler<'a> {
     /// The query on the segment with this index; `None` if nothing there matches.
     pub(crate) async fn scan(&mut self, at: u32, pace: &mut Pace) -> Result<Option<Scan<'a>>> {
         (self.at, self.bytes, self.cost) = (at, 0, 0);
-        let proposed = self.proposed.get(&0).and_then(Option::as_ref);
+        let proposed = self.proposed.first().and_then(|(_, all)| all.as_ref());
         if proposed.is_some_and(|all| all[at as usize].next_window(0).is_none()) && self.query.is_one_range()
         {
             return Ok(None);
@@ -122,7 +122,7 @@ impl<'a> Compiler<'a> {
         candidates: u32,
         pace: &'s mut Pace,
     ) -> Job<'s, Compiled<'a>> {
-        Box::pin(async move {
+        job(move || async move {
             let (segment, len) = (&self.live().segment, self.len());
             Ok(match condition {
                 // Its column is there only for sorting.
@@ -207,7 +207,9 @@ impl<'a> Compiler<'a> {
             return Ok(None);
         }
         let (parts, mut order): (Vec<_>, Vec<_>) = (parts.into_values().collect(), (0..all.len()).collect());
-        order.sort_by_key(|at| (matches!(parts[*at].kind, Kind::Within(..)), parts[*at].estimate));
+        order.sort_by_key(|at| {
+            (matches!(parts[*at].kind, Kind::Within { proposed: None, .. }), parts[*at].estimate)
+        });
         let words = &self.live().segment.words;
         let positions = proximity.map(|proximity| {
             let is_anchored = matches!(proximity, Proximity::Phrase { is_anchored: true, .. });
@@ -312,21 +314,19 @@ impl<'a> Compiler<'a> {
         candidates: u32,
         pace: &mut Pace,
     ) -> Option<Matcher<'a>> {
-        let (target, at) = (&self.query.targets[index], self.at);
-        if !self.proposed.contains_key(&index) {
+        let (target, segment) = (&self.query.targets[index], self.at);
+        let known = self.proposed.iter().position(|(other, _)| *other == index);
+        if known.is_none() {
             // The first segment is the largest, and stands for all.
             let share = f64::from(candidates) / f64::from(self.len());
-            self.proposed.insert(index, self.share.proposed_within(target, radius, share, pace).await);
+            self.proposed.push((index, self.share.proposed_within(target, radius, share, pace).await));
         }
-        let measured = matcher(Kind::Within(self.share, at, target, radius), self.len())?;
-        let Some(all) = &self.proposed[&index] else {
-            self.cost += candidates as usize * Share::measuring_cost(target);
-            return Some(measured);
-        };
-        let proposed = listed(all[at as usize].documents())?;
-        let estimate = proposed.estimate;
-        self.cost += estimate as usize * Share::measuring_cost(target);
-        matcher(Kind::And { parts: vec![proposed, measured], order: vec![0, 1], positions: None }, estimate)
+        let (_, all) = &self.proposed[known.unwrap_or(self.proposed.len() - 1)];
+        let proposed = all.as_ref().map(|all| all[segment as usize].clone());
+        let len = proposed.as_ref().map(|it| it.documents().count() as u32);
+        self.cost += len.unwrap_or(candidates) as usize * Share::measuring_cost(target);
+        let kind = Kind::Within { share: self.share, segment, target, radius, proposed };
+        matcher(kind, len.unwrap_or(self.len())).filter(|_| len != Some(0))
     }
 
     /// Counts memory that the matcher keeps, and checks it together with some that is only in use now.

@@ -90,7 +90,9 @@ impl Share<'_> {
         let target = rows.query.targets.last().expect("KNN has one");
         let (mut matches, len) = self.matches(rows, pace).await?;
         let mut error_share = 1.0;
-        if !nearest.is_exact && len > SCANNED_MAX.max(self.snapshot.len() / SCANNED_SHARE) {
+        if len == 0 {
+            return Ok((0, Vec::new()));
+        } else if !nearest.is_exact && len > SCANNED_MAX.max(self.snapshot.len() / SCANNED_SHARE) {
             let is_match = |place: &Place| matches[place.segment as usize].contains(place.document);
             let accepts = |slot| self.snapshot.place(slot).as_ref().is_some_and(is_match);
             let walk = |vectors: &Vectors| vectors.near(&target.point, nearest.count, nearest.ef, &accepts);

@@ -292,7 +292,7 @@ fn merge(env: &mut Env, state: &mut Searching, parts: Vec<Vec<u8>>) -> Option<Me
     let (bytes_max, seed) = (result_bytes_max(&env.memory.usage), env.random.next_u64());
     let cursors = Arc::clone(&env.shared.indexes.cursors);
     let held_bytes = parts.iter().map(|part| part.capacity() as i64).sum();
-    let running = Box::pin(async move {
+    let running = search::job(move || async move {
         let (mut bytes, pace) = (Vec::with_capacity(search::SMALL_RESULT_BYTES), &mut Pace::default());
         let reply = &mut Reply::new(&mut bytes, version);
         let outcome = async {
