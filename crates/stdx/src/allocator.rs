@@ -125,7 +125,8 @@ fn counted(size: usize) -> isize {
 // SAFETY: every call is handed on to `inner` as it came, and its result comes back as it is; counting neither
 // allocates nor unwinds.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
-    #[inline]
+    // A copy at each of its callers would crowd the caches of the processor.
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's promises are those that `inner` asks for.
         let pointer = unsafe { self.inner.alloc(layout) };
@@ -145,7 +146,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
         pointer
     }
 
-    #[inline]
+    #[inline(never)]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         self.count(-counted(layout.size()));
         // SAFETY: as in `alloc`.
