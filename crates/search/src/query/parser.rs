@@ -90,6 +90,12 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, options: &Options<'_>) -> Resu
     if parser.peek().is_some() {
         return parser.syntax_error();
     }
+    let mut names = parser.query.targets.iter().filter_map(|it| it.name.as_ref());
+    while let Some(name) = names.next() {
+        if names.clone().any(|other| other == name) {
+            return Err(format!("Property `{}` specified more than once", shown(name)));
+        }
+    }
     Ok(Query { condition: condition.unwrap_or(Condition::Or(Vec::new())), ..parser.query })
 }
 

@@ -46,6 +46,10 @@ fn an_error_names_its_cause() {
         ("@weight:[nan 1]", "'nan' is no number"),
         ("*=>[KNN 1 @v $p]", "3 bytes, and the index needs 4"),
         ("*=>[KNN 1 @v $q]", "No such parameter 'q'"),
+        (
+            "@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as: d}=>[KNN 1 @v $v AS d]",
+            "`d` specified more than once",
+        ),
         (&"(".repeat(100_000), "64 levels"),
         (&"x|".repeat(100_000), "32768 terms"),
         (&"x".repeat(2 << 20), "1048576 bytes"),

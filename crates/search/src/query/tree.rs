@@ -88,6 +88,8 @@ pub(crate) struct Target {
     pub(crate) name: Option<String>,
     /// See [`VectorField::epsilon`].
     pub(crate) epsilon: Option<f64>,
+    /// Its range is excluded, so a vector that a graph missed would be a wrong match.
+    pub(crate) is_negated: bool,
 }
 
 impl Target {
@@ -96,7 +98,15 @@ impl Target {
             return Err(format!("'{}' is no vector field", shown(&schema.fields[field].name)));
         };
         let vector = kind.decoded(blob).map_err(|why| format!("the vector of the query {why}"))?;
-        Ok(Target { field, kind, point: Point::new(&vector, &kind), vector, name: None, epsilon: None })
+        Ok(Target {
+            field,
+            kind,
+            point: Point::new(&vector, &kind),
+            vector,
+            name: None,
+            epsilon: None,
+            is_negated: false,
+        })
     }
 
     /// That of the nearest of these.

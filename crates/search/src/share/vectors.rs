@@ -76,7 +76,11 @@ impl Share<'_> {
     ) -> Option<Vec<Bits>> {
         let candidates = (self.snapshot.len() as f64 * share) as usize;
         let walk = |vectors: &Vectors| vectors.within(&target.point, radius, target.epsilon);
-        if candidates > SCANNED_MAX { self.proposed(target, walk, pace).await } else { None }
+        if candidates > SCANNED_MAX && !target.is_negated {
+            self.proposed(target, walk, pace).await
+        } else {
+            None
+        }
     }
 
     /// The number of matches, and those that may be among the nearest, each behind the least distance that it may have,

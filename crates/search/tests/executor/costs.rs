@@ -112,6 +112,28 @@ fn a_range_that_is_sorted_by_distance_reads_only_its_nearest_keys() {
 }
 
 #[test]
+fn a_negated_range_excludes_also_what_the_graph_misses() {
+    let schema = "SCHEMA v VECTOR HNSW 10 TYPE INT8 DIM 128 DISTANCE_METRIC COSINE M 2 EF_CONSTRUCTION 2";
+    let (mut primaries, mut random) = (Primaries::new(schema), Random::seeded(1));
+    let vectors =
+        Vec::from_iter((0..3_000).map(|_| Vec::from_iter((0..128).map(|_| random.below(256) as u8))));
+    for (key, vector) in vectors.iter().enumerate() {
+        let mut document = hash("g g");
+        document.0.extend([("v".to_owned(), vector.clone())]);
+        primaries.set(&key.to_string(), Some(document));
+    }
+    primaries.settle();
+    let mut missed = 0;
+    for vector in &vectors[..20] {
+        let mut total =
+            |sign| primaries.ask_with(&format!("SEARCH `{sign}@v:[VECTOR_RANGE 0.1 $v]` LIMIT 0 0"), vector);
+        missed += usize::from(total("") == "0");
+        assert_eq!(total("-"), "2999");
+    }
+    assert!(missed > 0, "so sparse a graph misses some");
+}
+
+#[test]
 fn a_result_without_room_is_given_up_after_a_few_rows_and_its_size_estimated() {
     let mut primaries = Primaries::new("SCHEMA n NUMERIC");
     (0..2_000)

@@ -143,7 +143,9 @@ impl Parser<'_> {
         if self.query.targets.len() == TARGETS_MAX {
             return Err(format!("a query may have {TARGETS_MAX} vectors"));
         }
-        self.query.targets.push(Target::new(field, blob, self.schema)?);
+        self.query
+            .targets
+            .push(Target { is_negated: self.is_negated, ..Target::new(field, blob, self.schema)? });
         Ok(self.query.targets.len() - 1)
     }
 }
