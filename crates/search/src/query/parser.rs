@@ -90,9 +90,11 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, options: &Options<'_>) -> Resu
     if parser.peek().is_some() {
         return parser.syntax_error();
     }
-    let mut names = parser.query.targets.iter().filter_map(|it| it.name.as_ref());
-    while let Some(name) = names.next() {
-        if names.clone().any(|other| other == name) {
+    for (at, target) in parser.query.targets.iter().enumerate() {
+        let differs = |other: &super::Target| (other.field, &other.vector) != (target.field, &target.vector);
+        if let Some(name) = &target.name
+            && parser.query.targets[..at].iter().any(|other| other.name == target.name && differs(other))
+        {
             return Err(format!("Property `{}` specified more than once", shown(name)));
         }
     }

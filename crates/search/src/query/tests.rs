@@ -6,7 +6,11 @@ use crate::{Result, Schema};
 fn parsed(text: &str, dialect: u8) -> Result<(Condition, Vec<Term>)> {
     let definition = "SCHEMA t TEXT weight NUMERIC SORTABLE text TEXT g TAG p GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
     let schema = Schema::parse(&definition.split(' ').map(str::as_bytes).collect::<Vec<_>>())?;
-    let options = Options { dialect, parameters: vec![("v", b"1234"), ("p", b"x|y")], ..Options::default() };
+    let options = Options {
+        dialect,
+        parameters: vec![("v", b"1234"), ("w", b"4321"), ("p", b"x|y")],
+        ..Options::default()
+    };
     parse(text.as_bytes(), &schema, &options).map(|query| (query.condition, query.terms))
 }
 
@@ -47,7 +51,7 @@ fn an_error_names_its_cause() {
         ("*=>[KNN 1 @v $p]", "3 bytes, and the index needs 4"),
         ("*=>[KNN 1 @v $q]", "No such parameter 'q'"),
         (
-            "@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as: d}=>[KNN 1 @v $v AS d]",
+            "@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as: d}=>[KNN 1 @v $w AS d]",
             "`d` specified more than once",
         ),
         (&"(".repeat(100_000), "64 levels"),
@@ -70,4 +74,9 @@ fn any_run_of_tokens_is_parsed_or_refused() {
         |len| (0..len).map(|_| tokens[random.below(tokens.len() as u64) as usize]).collect::<String>();
     let valid = (0..20_000).filter(|nth| parsed(&draw(nth % 9), 1 + (nth % 2) as u8).is_ok()).count();
     assert!((2_000..18_000).contains(&valid), "{valid}");
+}
+
+#[test]
+fn one_distance_may_be_named_twice() {
+    parsed("@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as: d}=>[KNN 1 @v $v AS d]", 2).unwrap();
 }

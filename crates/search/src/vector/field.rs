@@ -19,7 +19,7 @@ const SLACK_DIMENSIONS_MIN: usize = 128;
 const NEAR_COSINE: f32 = 1e-4;
 
 /// A checked vector, which has length 1 under the cosine.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Vector {
     pub(super) single: Vec<f32>,
     /// Empty unless its type is `FLOAT64`.
