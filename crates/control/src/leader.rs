@@ -74,7 +74,10 @@ fn step(core: &Arc<Core>) {
         with_leader_term(core, leadership, |leader_term| leader_term.stopping.has_recent(core.clock.mono()));
     let voters = if are_all_up && !has_stops { Vec::new() } else { core.raft.status().voters };
     let is_serving = !core.is_retired() && !relay::is_stuck(core);
+    let expects_founder = map.assignments.iter().all(|it| it.primary.is_none() && !it.is_lost)
+        && core.gossip.there().iter().any(|other| other.resp.port() != 0 && map.member(other.node).is_none());
     let actions = with_leader_term(core, leadership, |leader_term| {
+        leader_term.expects_founder = expects_founder;
         (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
         (leader_term.forget_after, leader_term.keeps_log) = (core.settings.forget_after, core.keeps_log());
         leader_term.step(&map, core.me.node, core.clock.mono())

@@ -36,6 +36,8 @@ const FORGET_AFTER: Duration = Duration::from_millis(300);
 const RECONCILE_PERIOD: Duration = Duration::from_millis(200);
 /// Time between attempts to raise the feature level.
 const RAISE_PERIOD: Duration = Duration::from_millis(500);
+/// How long a new cluster waits for the nodes that gossip knows, before it assigns its partitions without them.
+const JOINS_WITHIN: Duration = Duration::from_millis(500);
 
 /// What a leader has to do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -88,6 +90,8 @@ pub(in super::super) struct LeaderTerm {
     pub(super) forget_after: Duration,
     /// Whether data is kept on disks, so that a member that is down may return with it.
     pub(super) keeps_log: bool,
+    /// Whether no partition has had an owner yet, and gossip knows a node that is about to join.
+    pub(super) expects_founder: bool,
     /// How often members renew their leases.
     renew: Duration,
     since: Mono,
@@ -134,6 +138,7 @@ impl LeaderTerm {
             voters: Vec::new(),
             forget_after: Duration::MAX,
             keeps_log: true,
+            expects_founder: false,
             renew,
             since,
             stepped_at: since,
@@ -166,7 +171,9 @@ impl LeaderTerm {
         self.detect_failures(map, me, now, &mut actions);
         self.condemn_given_up(map, now, &mut actions);
         self.fail_over(map, me, now, &mut actions);
-        if !self.planning && self.planned != Some(map.version) && map.known_desired().is_some() {
+        // Otherwise the first member would get all partitions, only to hand most of them over.
+        let may_plan = !self.planning && (!self.expects_founder || now.since(self.since) >= JOINS_WITHIN);
+        if may_plan && self.planned != Some(map.version) && map.known_desired().is_some() {
             let mut changes = plan(map, PlanLimits::default());
             changes.retain(|change| !is_left_to_primary(change));
             let is_done = changes.is_empty();

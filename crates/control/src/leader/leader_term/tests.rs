@@ -353,3 +353,19 @@ fn planted_bugs_are_caught() {
         nothing_is_given_to_a_member_that_is_silent_too
     ));
 }
+
+#[test]
+fn a_new_cluster_waits_a_moment_for_nodes_that_are_about_to_join() {
+    let mut map = ClusterMap::default();
+    map.apply(&MapCommand::bootstrap(1, 1, 1));
+    map.apply(&MapCommand::Register { member: member(ME) });
+    map.desired();
+    let first_plan = |joins_at: u64| {
+        let mut leader_term = LeaderTerm::new(1, 1, START, LEASE, RENEW, MARGIN);
+        (0..1_000).step_by(25).find(|ms| {
+            leader_term.expects_founder = *ms < joins_at;
+            leader_term.step(&map, ME, at(*ms)).iter().any(|action| matches!(action, Action::Plan(_)))
+        })
+    };
+    assert_eq!([0, 100, u64::MAX].map(first_plan), [Some(0), Some(100), Some(500)]);
+}
