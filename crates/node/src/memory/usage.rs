@@ -123,6 +123,11 @@ impl Usage {
         self.buffered_bytes[worker].store(bytes, Relaxed);
     }
 
+    /// Has the next measurement count at once. For when the node has made something large that lasts.
+    pub(crate) fn forget_measurements(&self) {
+        self.samples.lock().clear();
+    }
+
     /// Takes one measurement: `rest` is in use beside data, and at most `transit` of it is in transit.
     fn estimate_overhead(&self, now: Mono, rest: u64, transit: u64) {
         let mut samples = self.samples.lock();
@@ -342,5 +347,7 @@ mod tests {
         assert_eq!(after(60, 90_000, u64::MAX), 1_000, "a long transaction");
         assert_eq!(after(2, 5_000, 0), 5_000, "more connections");
         assert_eq!(after(0, 700, 0), 700, "fewer");
+        memory.forget_measurements();
+        assert_eq!(after(0, 9_000, 0), 9_000, "new partitions");
     }
 }

@@ -284,6 +284,7 @@ impl Shared {
             }
         }
         *partition_locks = Arc::new(made);
+        self.memory.usage.forget_measurements();
         self.memory.compression.review_soon();
     }
 }
