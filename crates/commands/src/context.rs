@@ -254,7 +254,7 @@ macro_rules! reads {
                 self.set.at = place;
                 let AccessSet { accesses, lookups, .. } = &mut self.set;
                 let store = &mut *accesses[index].store;
-                store.free_plain_copies(db, key);
+                store.free_plain_copies(db, Some(key));
                 let entry = store.look_up(store::Reader { db, touch, now }, key, at);
                 if is_read {
                     lookups.count(entry.is_some());

@@ -77,6 +77,11 @@ impl HotValues {
         }
     }
 
+    /// Asks the node to free the plain copies that readers have made here.
+    pub(crate) fn note_copy(&self) {
+        self.store.pending.push_copies(self.partition, self.store.db);
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.plain.as_ref().map_or(0, |plain| plain.by_hash.len())
     }

@@ -2,7 +2,7 @@
 
 use super::Reuse;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use stdx::PartitionId;
 
@@ -25,6 +25,8 @@ pub struct ValueId {
 pub struct Pending {
     /// Compressed values that readers have found hot.
     hot: Mutex<BTreeMap<ValueId, Reuse>>,
+    /// The databases of partitions in which readers have left plain copies.
+    copies: Mutex<BTreeSet<(PartitionId, u8)>>,
     /// Long values that are to be compressed, with their sizes.
     long: Mutex<BTreeMap<ValueId, u64>>,
     long_bytes: AtomicU64,
@@ -33,7 +35,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Whether a hot value, or a first long one, has come since [`Pending::take_hot`].
+    /// Whether a hot value, a plain copy or a first long value has come since [`Pending::take_hot`].
     #[inline]
     pub fn has_news(&self) -> bool {
         self.has_news.load(Relaxed)
@@ -43,6 +45,11 @@ impl Pending {
     pub fn take_hot(&self) -> BTreeMap<ValueId, Reuse> {
         self.has_news.store(false, Relaxed);
         std::mem::take(&mut self.hot.lock())
+    }
+
+    /// Where [`crate::Partition::free_plain_copies`] has work. Call it after [`Pending::take_hot`].
+    pub fn take_copies(&self) -> BTreeSet<(PartitionId, u8)> {
+        std::mem::take(&mut self.copies.lock())
     }
 
     /// The size of the long values that wait.
@@ -79,6 +86,11 @@ impl Pending {
             hot.insert(id, reuse);
             self.has_news.store(true, Relaxed);
         }
+    }
+
+    pub(crate) fn push_copies(&self, partition: PartitionId, db: u8) {
+        self.copies.lock().insert((partition, db));
+        self.has_news.store(true, Relaxed);
     }
 
     pub(crate) fn push_long(&self, id: ValueId, bytes: u64) {

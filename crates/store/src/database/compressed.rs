@@ -20,6 +20,8 @@ use stdx::hash::hash64;
 
 /// A shorter value is decompressed in about the time of any command on it.
 const PART_BYTES_MIN: usize = 2 * 1024;
+/// A larger plain copy is freed after the reader's turn. A smaller one may stay until its partition is read again.
+const KEPT_COPY_BYTES_MAX: usize = 1024;
 /// So many dictionaries with their counts fill a cache line. A shorter list would share it with that of another partition.
 const LINE_DICTIONARIES: usize = 4;
 
@@ -136,8 +138,11 @@ impl Database {
     /// The record, or a plain copy that is kept until [`Database::free_lent`].
     pub(crate) fn lend_plain<'a>(&'a self, record: &'a KeyRecord) -> &'a KeyRecord {
         let Some(frame) = record.frame() else { return record };
-        let lent = &self.values().lent;
+        let CompressedValues { lent, hot, .. } = self.values();
         lent.last().filter(|last| last.has_key(record.key())).unwrap_or_else(|| {
+            if record.logical_bytes() > KEPT_COPY_BYTES_MAX || !lent.is_empty() {
+                hot.note_copy();
+            }
             lent.push_get(Box::new(rebuilt(record, &self.decompressed(frame), self.hash_seed)))
         })
     }

@@ -121,13 +121,13 @@ impl Partition {
         std::mem::take(&mut database.writes).into()
     }
 
-    /// Before a read of `key`: frees the plain copies that reads of other hashes and documents have left.
+    /// Frees the plain copies that reads of hashes and documents have left, `but` for that of a key about to be read.
     #[inline(always)]
-    pub fn free_plain_copies(&mut self, db: u8, key: &[u8]) {
+    pub fn free_plain_copies(&mut self, db: u8, but: Option<&[u8]>) {
         if self.compression.is_some()
             && let Some(database) = self.databases.get_mut(db)
         {
-            database.free_lent(Some(key));
+            database.free_lent(but);
         }
     }
 

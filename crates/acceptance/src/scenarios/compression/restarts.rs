@@ -116,7 +116,8 @@ pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report)
     call(&mut client, &format!("CONFIG SET maxmemory {LIMIT_BYTES}"))?;
     call(&mut client, "STORE CREATE plain DB 1 COMPRESSION no")?;
     let value = "compressible".repeat(800);
-    for command in ["HEXPIRE key 999 FIELDS 1 f", "HGETEX key EX 999 FIELDS 1 f", "MOVE key 1"] {
+    for command in ["HEXPIRE key 999 FIELDS 1 f", "HGETEX key EX 999 FIELDS 1 f", "HGET key f", "MOVE key 1"]
+    {
         call(&mut client, "FLUSHALL SYNC")?;
         (0..KEYS).try_for_each(|key| call(&mut client, &format!("HSET {key} f {value}")))?;
         (0..KEYS).try_for_each(|key| call(&mut client, &command.replace("key", &key.to_string())))?;

@@ -19,11 +19,18 @@ impl Compression {
         self.compressor.pending().has_news()
     }
 
-    /// Makes the values plain that readers have found hot, which costs less than they have spent on them, and starts
-    /// on the long ones. No partition may be locked.
+    /// Makes the values plain that readers have found hot, which costs less than they have spent on them, frees their
+    /// plain copies of the others, and starts on the long ones. No partition may be locked.
     pub(crate) fn follow_partitions(&self) {
-        for (id, reuse) in self.compressor.pending().take_hot() {
+        let pending = self.compressor.pending();
+        for (id, reuse) in pending.take_hot() {
             self.recoding(id.partition, Duration::ZERO, |state| state.store.make_plain(id, reuse));
+        }
+        for (id, db) in pending.take_copies() {
+            if self.recoding(id, Duration::ZERO, |state| state.store.free_plain_copies(db, None)).is_none() {
+                // The next review frees them. To ask again would keep this worker busy as long as the lock is held.
+                pending.note_use();
+            }
         }
         self.start_long_job();
     }
