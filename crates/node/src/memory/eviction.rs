@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
 use stdx::stores::Stores;
-use stdx::{DatabaseSet, Mono, PartitionId, Wall};
+use stdx::{DatabaseSet, Mono, PartitionId, Wall, planted};
 use store::Partition;
 use store::evictable::{Group, Partitions};
 use store::eviction::{Evictor, Policy};
@@ -451,14 +451,18 @@ impl Eviction {
         };
         let mut state = handle.state.lock();
         let has_plenty = |credit: &Arc<Credit>| credit.left() > self.usage.limit() / IDLE_SHARE;
-        if spares && state.credits.iter().all(has_plenty) {
-            state.store.spare(victim);
-            drop(state);
-            evictor.give_back(victim);
-            return Attempt::GivenBack;
-        }
+        let stays = spares && state.credits.iter().all(has_plenty);
         let mut events = self.node.events.enabled().is_on().then(|| self.node.events.unpublished.lock());
-        let Some(key) = state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) else {
+        let key = if stays {
+            None
+        } else {
+            state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut())
+        };
+        let Some(key) = key else {
+            // Under LRU it would be the oldest again, and no other key would have its turn.
+            if !planted("try-the-same-victim-again") {
+                state.store.spare(victim);
+            }
             drop((state, events));
             evictor.give_back(victim);
             return Attempt::GivenBack;

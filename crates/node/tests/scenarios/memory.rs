@@ -61,6 +61,28 @@ fn an_empty_cache_that_is_filled_at_once_evicts_and_refuses_nothing() {
 }
 
 #[test]
+fn a_cold_key_that_is_locked_does_not_stop_eviction() {
+    let test = || {
+        let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
+        let mut cluster = Cluster::settled(Setup { nodes: 3, copies: 1, limited, ..Setup::default() });
+        let (cold, far, tag) = (cluster.key_on(0, "cold"), cluster.key_on(2, "far"), cluster.key_on(0, "k"));
+        let (holder, writer, value) = (cluster.connect(1), cluster.connect(0), "v".repeat(500));
+        cluster.check(writer, &format!("SET {cold} 1"), "OK");
+        cluster.net.stall(1, 2, true);
+        cluster.send(holder, &format!("MSET {cold} 2 {far} 2"));
+        cluster.run(Duration::from_millis(5));
+        (0..3_000).for_each(|number| cluster.send(writer, &format!("SET {{{tag}}}{number} {value}")));
+        (0..3_000).for_each(|_| assert_eq!(crate::harness::client::text(&cluster.wait(writer)), "OK"));
+        let used = cluster.nodes[0].shared.data_bytes();
+        assert!(used <= LIMIT * 105 / 100, "{used}");
+        cluster.net.stall(1, 2, false);
+        assert_eq!(crate::harness::client::text(&cluster.wait(holder)), "OK");
+    };
+    test();
+    assert!(fails_with("try-the-same-victim-again", test));
+}
+
+#[test]
 fn a_transaction_that_overwrites_keys_evicts_none() {
     let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
     let mut cluster = Cluster::settled(Setup { limited, others_limit: LIMIT, ..Setup::default() });
