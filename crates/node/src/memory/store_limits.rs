@@ -340,6 +340,9 @@ impl Quotas {
             if knows_all || reports.clone().map(|it| it.of(*db).used).sum::<u64>() > quota.others.used {
                 quota.count_others(reports.map(|it| (it.of(*db), it.compressible.contains(*db))), own(*db));
             }
+            if knows_all {
+                quota.first_total.get_or_insert(quota.others.used + quota.others_shrinking + own(*db).used);
+            }
         }
     }
 }
@@ -392,6 +395,18 @@ mod tests {
         }
         assert!(after_round(700, [(1_180, false); 2]).target.is_some());
         assert!(after_round(1_200, [(2_000, true); 2]).target.is_some(), "it is too large itself");
+    }
+
+    #[test]
+    fn writes_wait_for_compression_rather_than_pass_the_limit() {
+        let usage = |used| PoolUsage { used, evictable: used };
+        let verdict = |first_total, others| {
+            let quota = after_round(1_020, [(others, true); 2]);
+            Quota { first_total: Some(first_total), acknowledged: 1_020, ..quota }.verdict(usage(1_030), true)
+        };
+        assert_eq!(verdict(0, 980), Verdict::Go);
+        assert_eq!(verdict(0, 1_020), Verdict::Wait);
+        assert_eq!(verdict(5_020, 2_000), Verdict::Go, "the limit was lowered");
     }
 
     #[test]

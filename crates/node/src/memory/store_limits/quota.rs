@@ -38,6 +38,8 @@ pub(super) struct Quota {
     pub(super) others_spare: u64,
     /// What they use besides, and are expected to free by compression.
     pub(super) others_shrinking: u64,
+    /// What all nodes used when their figures were first known.
+    pub(super) first_total: Option<u64>,
     /// All other nodes count on at least this many bytes here.
     pub(super) acknowledged: u64,
     /// The lowest usage that was reported since the last round began.
@@ -55,7 +57,7 @@ impl Quota {
     }
 
     /// Takes each other primary's usage, and whether it can still compress. If the store is so full that it will,
-    /// it counts with no more than an even part, so that nobody evicts, waits or refuses for the rest.
+    /// it counts with no more than an even part, so that nobody evicts or refuses for the rest.
     pub(super) fn count_others(
         &mut self,
         others: impl Iterator<Item = (PoolUsage, bool)> + Clone,
@@ -78,10 +80,12 @@ impl Quota {
         self.limit.saturating_sub(self.others.used)
     }
 
-    /// How much every primary may add at the same time without a round.
+    /// How much every primary may add at the same time without a round. The others may fail to compress, so what they
+    /// are expected to free counts as free only as far as it was already above the limit.
     fn window(&self) -> u64 {
-        let most = self.limit.saturating_add(self.limit / SLACK_SHARE);
-        most.saturating_sub(self.acknowledged + self.others.used) / self.primaries
+        let inherited = self.first_total.map_or(u64::MAX, |total| total.saturating_sub(self.limit));
+        let used = self.acknowledged + self.others.used + self.others_shrinking.saturating_sub(inherited);
+        self.limit.saturating_add(self.limit / SLACK_SHARE).saturating_sub(used) / self.primaries
     }
 
     fn cap(&self) -> u64 {
