@@ -114,13 +114,16 @@ fn frequent_delays_and_rounds_of_latency_doctor_are_findings() {
     let has = |name: &str| doctor(&nodes[0], &[]).1.iter().any(|it| it["name"] == name);
     assert!(!has("slow-requests") && !has("prefix-rule"));
     let mut clients: Vec<Client> = (0..300).map(|_| nodes[0].client()).collect();
-    nodes[1].pause();
-    for (number, client) in clients.iter_mut().enumerate() {
-        client.send(format!("SET key{number} 1\r\n").as_bytes()).unwrap();
+    // A finding takes 100 delays of one cause. A pause gives about as many, and fewer to clients not yet accepted.
+    for _ in 0..4 {
+        nodes[1].pause();
+        for (number, client) in clients.iter_mut().enumerate() {
+            client.send(format!("SET key{number} 1\r\n").as_bytes()).unwrap();
+        }
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        nodes[1].resume();
+        clients.iter_mut().for_each(|client| assert_eq!(client.reply(), "OK"));
     }
-    std::thread::sleep(std::time::Duration::from_millis(100));
-    nodes[1].resume();
-    clients.iter_mut().for_each(|client| assert_eq!(client.reply(), "OK"));
     assert!(has("slow-requests"));
 
     let script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])";
