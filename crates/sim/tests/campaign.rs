@@ -74,18 +74,20 @@ fn no_key_is_lost_while_prefix_rules_change() {
 
 #[test]
 fn a_bug_that_needs_two_options_is_found_when_they_meet() {
-    let fails_with = |name: Option<&'static str>, options: &str| {
-        let options = Options::of_seed(0).with(&format!("simplest,{options}")).expect("they exist");
+    let fails_with = |seed, name: Option<&'static str>, options: &str| {
+        let options = Options::of_seed(seed).with(&format!("simplest,{options}")).expect("they exist");
         let setup = Setup {
             fault_time: std::time::Duration::from_secs(2),
-            ..sim::with_options(Setup::of_seed(0, 3), &options)
+            ..sim::with_options(Setup::of_seed(seed, 3), &options)
         };
         sim::run_with(setup, name.map(|name| sim::Bug { name, what: "" }).as_ref()).violations.join("\n")
     };
     let bug = Some("hide-evictions-from-followers");
-    let found = fails_with(bug, "maxmemory=allkeys,standby=yes");
-    assert!(found.contains("the standby does not become equal"), "{found}");
-    assert_eq!(fails_with(None, "maxmemory=allkeys,standby=yes"), "");
-    assert_eq!(fails_with(bug, "maxmemory=allkeys"), "");
-    assert_eq!(fails_with(bug, "standby=yes"), "");
+    let both = "maxmemory=allkeys,standby=yes";
+    // About nine seeds in ten find it.
+    let finds = |seed: &u64| fails_with(*seed, bug, both).contains("the standby does not become equal");
+    let seed = (0..4).find(finds).expect("a seed finds the bug");
+    assert_eq!(fails_with(seed, None, both), "");
+    assert_eq!(fails_with(seed, bug, "maxmemory=allkeys"), "");
+    assert_eq!(fails_with(seed, bug, "standby=yes"), "");
 }
