@@ -27,7 +27,7 @@ const CALM_READS: f64 = 64.0;
 /// evidence for the initial rule yet, unlike for one that has been followed for long.
 const RELUCTANCE_FIRST: f64 = 0.4;
 const FIRST_READS: f64 = 16.0;
-/// That factor is only for a steady lead, not a burst: one read per key adds at most this share of it.
+/// Only a steady lead counts, not a burst: one read per key adds at most this share of the threshold.
 const STEADY_SHARE: f64 = 0.25;
 /// So few hits are no burst: a small cache can afford a wrong switch.
 const BURST_HITS_MIN: f64 = 80.0;
@@ -44,10 +44,9 @@ pub(crate) struct Shadows {
     by_recency: bool,
     /// The other rule's lead in hits since it was last no better (a CUSUM test).
     evidence: f64,
-    /// The same without bursts, how high that may rise for now, and for how many more reads.
-    steady_evidence: f64,
-    steady_max: f64,
-    steady_reads: f64,
+    /// How high that may rise for now, and for how many more reads.
+    evidence_max: f64,
+    capped_reads: f64,
     reluctance: f64,
     /// Reads since the last change, of the rule or of the reluctance.
     calm_reads: f64,
@@ -62,9 +61,8 @@ impl Default for Shadows {
             fifo: Fifo::default(),
             by_recency: false,
             evidence: 0.0,
-            steady_evidence: 0.0,
-            steady_max: 0.0,
-            steady_reads: 0.0,
+            evidence_max: 0.0,
+            capped_reads: 0.0,
             reluctance: RELUCTANCE_FIRST,
             calm_reads: 0.0,
         }
@@ -118,35 +116,25 @@ impl Shadows {
         if !self.fifo.has_evicted {
             return;
         }
-        let gain_of_other = if self.by_recency { gain } else { -gain };
-        self.evidence = (self.evidence + gain_of_other - NOISE).max(0.0);
-        self.calm_reads += 1.0;
-        let calm = if self.reluctance < 1.0 { FIRST_READS } else { CALM_READS };
         let keys = self.recency.at.len() as f64;
-        let cost = CHANGE_SHARE * keys + CHANGE_HITS;
-        if self.evidence > self.reluctance.max(1.0) * cost
-            || self.reluctance < 1.0 && self.leads_steadily(gain_of_other, self.reluctance * cost)
-        {
+        let threshold = self.reluctance * (CHANGE_SHARE * keys + CHANGE_HITS);
+        if self.capped_reads <= 0.0 {
+            let step = if threshold < BURST_HITS_MIN { f64::INFINITY } else { threshold * STEADY_SHARE };
+            (self.evidence_max, self.capped_reads) = (self.evidence + step, keys);
+        }
+        self.capped_reads -= 1.0;
+        self.calm_reads += 1.0;
+        let gain_of_other = if self.by_recency { gain } else { -gain };
+        self.evidence = (self.evidence + gain_of_other - NOISE).clamp(0.0, self.evidence_max);
+        let calm = if self.reluctance < 1.0 { FIRST_READS } else { CALM_READS };
+        if self.evidence > threshold {
             self.by_recency = !self.by_recency;
             self.reluctance = (self.reluctance * 2.0).min(RELUCTANCE_MAX);
-            (self.evidence, self.calm_reads) = (0.0, 0.0);
-            (self.steady_evidence, self.steady_reads) = (0.0, 0.0);
+            (self.evidence, self.capped_reads, self.calm_reads) = (0.0, 0.0, 0.0);
         } else if self.calm_reads > calm * keys {
             self.reluctance = (self.reluctance / 2.0).max(1.0);
             self.calm_reads = 0.0;
         }
-    }
-
-    /// Counts a gain of the other rule; whether it leads by so many hits without its bursts.
-    fn leads_steadily(&mut self, gain: f64, hits: f64) -> bool {
-        if self.steady_reads <= 0.0 {
-            self.steady_max = self.steady_evidence
-                + if hits < BURST_HITS_MIN { f64::INFINITY } else { hits * STEADY_SHARE };
-            self.steady_reads = self.recency.at.len() as f64;
-        }
-        self.steady_reads -= 1.0;
-        self.steady_evidence = (self.steady_evidence + gain - NOISE).clamp(0.0, self.steady_max);
-        self.steady_evidence > hits
     }
 
     /// Keys of both simulations.
@@ -285,17 +273,21 @@ mod tests {
     use stdx::hash::mix64;
 
     #[test]
-    fn a_small_early_lead_counts_only_if_it_is_steady() {
-        let switches = |reads_per_gain: u32| {
-            let mut shadows = Shadows::default();
-            shadows.set_keys_max(1_000, 0);
-            (0..2_000).for_each(|key| shadows.write(key));
-            for read in 0..300 * reads_per_gain {
-                shadows.weigh(-f64::from(read % reads_per_gain == 0));
-            }
-            shadows.prefer_recency()
-        };
-        assert_eq!([switches(1), switches(20)], [false, true]);
+    #[cfg_attr(miri, ignore)]
+    fn a_lead_counts_only_if_it_is_steady() {
+        for (calm_reads, hits) in [(0, 300), (0, 900), (20_000, 900)] {
+            let switches = |reads_per_gain: u32| {
+                let mut shadows = Shadows::default();
+                shadows.set_keys_max(1_000, 0);
+                (0..2_000).for_each(|key| shadows.write(key));
+                (0..calm_reads).for_each(|_| shadows.weigh(0.0));
+                (0..hits * reads_per_gain).any(|read| {
+                    shadows.weigh(-f64::from(read % reads_per_gain == 0));
+                    shadows.prefer_recency()
+                })
+            };
+            assert_eq!([switches(1), switches(20)], [false, true], "{hits} hits after {calm_reads} reads");
+        }
     }
 
     /// Reads a key as if the real cache always missed.
