@@ -78,6 +78,26 @@ fn adaptive_is_as_good_as_the_better_of_both() {
     }
 }
 
+#[test]
+fn adaptive_learns_from_misses_that_replicas_report_after_the_write() {
+    for (name, objects, keys) in requests::all() {
+        let mut cache = cache("allkeys-adaptive", objects);
+        let mut found = 0;
+        for &id in &keys {
+            let (key, hash, at) = cache.place(id);
+            let is_hit = cache.partitions.0[at].peek(0, &key, hash, START).is_some();
+            if !is_hit {
+                cache.set(id, 1, None);
+            }
+            cache.partitions.0[at].note_read(0, &key, hash.into(), is_hit, START);
+            found += u32::from(is_hit);
+        }
+        let late = f64::from(found) / keys.len() as f64 * 100.0;
+        let in_time = hits("allkeys-adaptive", objects, &keys);
+        assert!((late - in_time).abs() < 0.5, "{name}: {late:.2} and {in_time:.2}");
+    }
+}
+
 /// Regressions of any policy: these are what it reaches, less half a point.
 #[test]
 fn hit_ratios_do_not_fall() {

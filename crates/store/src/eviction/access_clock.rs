@@ -39,6 +39,8 @@ pub(crate) enum Note {
     Written(Token),
     /// A sampled key was read; true on a hit.
     Read(Token, bool),
+    /// A replica missed a sampled key that has been written since.
+    MissedEarlier(Token),
     /// All keys of the token's partition and database are gone.
     Flushed(Token),
 }
@@ -211,6 +213,7 @@ impl AccessClock {
             | Note::Removed(token)
             | Note::Written(token)
             | Note::Read(token, _)
+            | Note::MissedEarlier(token)
             | Note::Flushed(token)) = note;
             lock(&shards[usize::from(token.partition().0) % SHARDS]).push(note);
         } else if let Some(mut inbox) = common {

@@ -217,6 +217,11 @@ impl Evictor {
                     queues.read(token, exists, &self.access_clock);
                 }
             }
+            Note::MissedEarlier(token) => {
+                if let Order::Queues(queues) = &mut self.order {
+                    queues.missed_earlier(token);
+                }
+            }
         }
         for _ in 0..SWEEPS_PER_NOTE {
             if self.flushed > 0 {

@@ -132,6 +132,13 @@ impl Queues {
         self.choose_rule(access_clock);
     }
 
+    /// A sampled key was missed before its last write.
+    pub(crate) fn missed_earlier(&mut self, token: Token) {
+        if let Some(shadows) = &mut self.shadows {
+            shadows.read_before_write(token.key());
+        }
+    }
+
     /// A sampled key was removed, other than by eviction.
     pub(crate) fn removed(&mut self, token: Token) {
         if let Some(shadows) = &mut self.shadows {

@@ -91,13 +91,25 @@ impl Shadows {
         self.weigh(f64::from(fifo) - f64::from(recency));
         // No client will set a key that it found, so a shadow cache that missed would never get it.
         if exists {
-            self.write(key);
+            self.recency.write(key, self.keys_max);
+            self.fifo.write(key, self.keys_max);
         }
     }
 
     pub(crate) fn write(&mut self, key: u64) {
+        let had = (self.recency.at.contains_key(&key), self.fifo.keys.contains_key(&key));
         self.recency.write(key, self.keys_max);
-        self.fifo.write(key, self.keys_max);
+        self.fifo.write(key, self.keys_max).had = had;
+    }
+
+    /// A miss that is reported after the write that it caused: it counts for what the simulations held before.
+    pub(crate) fn read_before_write(&mut self, key: u64) {
+        let Some(held) = self.fifo.keys.get_mut(&key) else { return };
+        let (recency, fifo) = std::mem::take(&mut held.had);
+        self.weigh(f64::from(fifo) - f64::from(recency));
+        if fifo {
+            self.fifo.read(key);
+        }
     }
 
     pub(crate) fn remove(&mut self, key: u64) {
@@ -207,6 +219,8 @@ struct Fifo {
 struct Held {
     at: u64,
     uses: u8,
+    /// Whether LRU and S3-FIFO had the key before its last write.
+    had: (bool, bool),
 }
 
 impl Fifo {
@@ -215,17 +229,21 @@ impl Fifo {
         held.map(|held| held.uses = (held.uses + 1).min(3)).is_some()
     }
 
-    fn write(&mut self, key: u64, keys_max: usize) {
-        if self.keys.contains_key(&key) {
-            return;
+    fn write(&mut self, key: u64, keys_max: usize) -> &mut Held {
+        if !self.keys.contains_key(&key) {
+            self.enqueue(key, keys_max);
         }
+        self.keys.entry(key).or_insert(Held { at: self.now, uses: 0, had: (false, false) })
+    }
+
+    /// Makes room for a new key, and queues it.
+    fn enqueue(&mut self, key: u64, keys_max: usize) {
         while self.keys.len() >= keys_max.max(1) && self.evict(keys_max) {}
         self.now += 1;
-        self.keys.insert(key, Held { at: self.now, uses: 0 });
         let queue = if self.ghost.remove(&key).is_some() { &mut self.main } else { &mut self.small };
         queue.push_back((key, self.now));
         // As the cache itself does: until something is evicted, all but the newest are in the main queue.
-        if !self.has_evicted && self.small.len() * 10 > self.keys.len() * SMALL_TENTHS {
+        if !self.has_evicted && self.small.len() * 10 > (self.keys.len() + 1) * SMALL_TENTHS {
             self.main.extend(self.small.pop_front());
         }
     }

@@ -118,6 +118,11 @@ impl EvictionHooks {
         self.use_at(seconds)
     }
 
+    /// Reports a miss of a sampled key that has been written since.
+    pub(crate) fn missed_earlier(&self, db: u8, hash: u64) {
+        self.access_clock.note(Note::MissedEarlier(self.token(db, hash)));
+    }
+
     fn inserted(&self, db: u8, hash: u64, record: &KeyRecord) {
         let token = self.token(db, hash).with_tick(record.access().uses() >> 2);
         self.access_clock.note(Note::Inserted(token, bytes_of(record)));

@@ -20,6 +20,12 @@ impl Partition {
     pub fn note_read(&self, db: u8, key: &[u8], at: Locator, is_hit: bool, now: Wall) {
         if is_hit {
             self.get(db, key, at, now);
+        } else if let Some(hooks) = self.hooks.of(db).filter(|hooks| hooks.is_sampled(at.hash()))
+            && self.database(db).is_some_and(|database| database.table().find(at, key).is_some())
+        {
+            // The client's SET usually arrives before the report of its miss.
+            self.look_ups.set(self.look_ups.get().wrapping_add(1));
+            hooks.missed_earlier(db, at.hash());
         } else {
             self.note_use(db, at.hash(), None, now);
         }
