@@ -21,7 +21,7 @@ use crate::eviction::entries::Entries;
 use crate::eviction::ghost::Ghost;
 use crate::eviction::policy::Rule;
 use crate::eviction::ring::Ring;
-use crate::eviction::shadow::{Shadows, shift_for};
+use crate::eviction::shadow::Shadows;
 use crate::eviction::token::Token;
 
 /// Most keys that one search examines.
@@ -253,7 +253,7 @@ impl Queues {
     fn choose_rule(&mut self, access_clock: &AccessClock) {
         let Some(shadows) = &mut self.shadows else { return };
         let keys = self.chunks.len(Region::Small) + self.chunks.len(Region::Main);
-        let shift = shift_for(keys);
+        let shift = shadows.next_shift(keys);
         access_clock.sample(shift);
         // Until the real cache evicts, the shadow caches are unbounded too.
         let keys_max = if self.has_evicted { keys >> shift } else { u64::MAX };

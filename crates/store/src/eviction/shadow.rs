@@ -6,7 +6,7 @@
 use crate::eviction::removed::ByHash;
 use std::collections::VecDeque;
 
-/// Most keys in a shadow cache. It holds at least half as many, unless the real cache has fewer.
+/// Most keys in a shadow cache. It holds at least three eighths as many, unless the real cache has fewer.
 const KEYS_MAX: u64 = 2_048;
 /// A queue is compacted when it has this many entries per live key.
 const STALE_TIMES: usize = 2;
@@ -70,11 +70,17 @@ impl Default for Shadows {
 }
 
 /// The shift for a cache of `keys` keys: one key in 2^shift is sampled.
-pub(crate) fn shift_for(keys: u64) -> u32 {
+fn shift_for(keys: u64) -> u32 {
     (keys / KEYS_MAX + 1).next_power_of_two().trailing_zeros()
 }
 
 impl Shadows {
+    /// Like [`shift_for`], but the sample grows again only once the cache has lost a quarter of its keys: each
+    /// change costs the simulations half of theirs.
+    pub(crate) fn next_shift(&self, keys: u64) -> u32 {
+        self.mask.count_ones().clamp(shift_for(keys), shift_for(keys + keys / 3))
+    }
+
     /// Sets the capacity, and keeps only keys that have no bit of `mask` set.
     pub(crate) fn set_keys_max(&mut self, keys_max: u64, mask: u64) {
         self.keys_max = usize::try_from(keys_max).unwrap_or(usize::MAX);
@@ -306,6 +312,17 @@ mod tests {
             };
             assert_eq!([switches(1), switches(20)], [false, true], "{hits} hits after {calm_reads} reads");
         }
+    }
+
+    #[test]
+    fn the_sample_stays_while_a_cache_wavers_around_a_power_of_two() {
+        let mut shadows = Shadows::default();
+        let shifts = [8_100, 8_200, 8_100, 8_200, 6_200, 6_100].map(|keys| {
+            let shift = shadows.next_shift(keys);
+            shadows.set_keys_max(keys >> shift, (1 << shift) - 1);
+            shift
+        });
+        assert_eq!(shifts, [2, 3, 3, 3, 3, 2]);
     }
 
     /// Reads a key as if the real cache always missed.
