@@ -108,6 +108,12 @@ impl Shadows {
         self.fifo.write(key, self.keys_max).had = had;
     }
 
+    /// A key that the cache has taken into its main queue from another node.
+    pub(crate) fn enrol(&mut self, key: u64) {
+        self.write(key);
+        self.fifo.main.extend(self.fifo.small.pop_back_if(|newest| newest.0 == key));
+    }
+
     /// A miss that is reported after the write that it caused: it counts for what the simulations held before.
     pub(crate) fn read_before_write(&mut self, key: u64) {
         let Some(held) = self.fifo.keys.get_mut(&key) else { return };
@@ -323,6 +329,17 @@ mod tests {
             shift
         });
         assert_eq!(shifts, [2, 3, 3, 3, 3, 2]);
+    }
+
+    #[test]
+    fn keys_from_another_node_outlast_a_scan_as_in_the_cache() {
+        let mut shadows = Shadows::default();
+        shadows.set_keys_max(50, 0);
+        (0..100).for_each(|key| shadows.write(key));
+        shadows.set_keys_max(100, 0);
+        (1_000..1_040).for_each(|key| shadows.enrol(key));
+        (2_000..2_200).for_each(|key| shadows.write(key));
+        assert!((1_000..1_040).all(|key| shadows.fifo.read(key)));
     }
 
     /// Reads a key as if the real cache always missed.
