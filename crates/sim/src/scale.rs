@@ -13,7 +13,7 @@ use stdx::PartitionId;
 /// How long a cluster may take to form, and to serve again.
 const FORMS_WITHIN: Duration = Duration::from_secs(600);
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// How long the traffic of an idle cluster is measured.
+/// How long the traffic of an idle cluster is measured, and how long it has been formed by then.
 const REST: Duration = Duration::from_secs(2);
 
 /// The results.
@@ -57,6 +57,8 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
         return Err(format!("{} of {nodes} are members", world.invariants.newest.members.len()));
     }
     let formed = world.now.since(began);
+    // The leader is still adding voters.
+    world.until(REST, |_| false);
     world.messages.sent = vec![0; nodes];
     world.until(REST, |_| false);
     let sent = std::mem::take(&mut world.messages.sent);
