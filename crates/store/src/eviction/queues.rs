@@ -110,7 +110,9 @@ impl Queues {
             return self.insert(token, access_clock);
         }
         self.chunks.push(&mut self.main, token);
-        self.choose_rule(access_clock);
+        if access_clock.is_sampled_token(token) {
+            self.choose_rule(access_clock);
+        }
         if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
             shadows.enrol(token.key());
         }
