@@ -96,6 +96,47 @@ fn the_next_large_reply_gets_the_buffer_of_the_last() {
     assert!(capacity_for(b"small") < VALUE_BYTES, "its replies are small now");
 }
 
+/// Runs the input, which arrives in two parts, and sends the output.
+fn serve(linked: &mut Linked, client: SlabId, command: &[&[u8]], first_bytes: usize) {
+    let mut request = Vec::new();
+    encode_command(&mut request, command);
+    for part in <[&[u8]; 2]>::from(request.split_at(first_bytes)) {
+        linked.turn(0, |worker| {
+            worker.input(client).expect("open").extend_from_slice(part);
+            worker.process(client);
+        });
+    }
+    let worker = &mut linked.workers[0];
+    let output = worker.output(client).expect("open");
+    let len = output.len();
+    output.clear();
+    worker.count_io(client, 0, len as u64);
+    worker.trim(client);
+}
+
+#[test]
+fn a_client_leaves_one_spare_buffer_however_often_its_own_grow() {
+    const LARGER: &[u8] = &[0; 4 * VALUE_BYTES];
+    let (mut linked, client) = cluster(1);
+    for _ in 0..5 {
+        serve(&mut linked, client, &[b"HSET", b"k", b"large", LARGER], 100);
+        // Too little is missing to ask for a spare buffer.
+        serve(&mut linked, client, &[b"HSET", b"k", b"large", LARGER], LARGER.len());
+        serve(&mut linked, client, &[b"HGET", b"k", b"large"], 0);
+        serve(&mut linked, client, &[b"PING"], 0);
+    }
+    // Each of these keeps the buffer that it gets, since its request never ends.
+    let gets_a_spare = |_: &u8| {
+        let other = linked.workers[0].accept(String::new(), String::new(), 0).expect("there is room");
+        linked.turn(0, |worker| {
+            worker.input(other).expect("open").extend_from_slice(b"*2\r\n$4\r\nECHO\r\n$100000\r\n");
+            worker.process(other);
+        });
+        linked.workers[0].input(other).expect("open").capacity() > LARGER.len()
+    };
+    assert_eq!((0..20).filter(gets_a_spare).count(), 1);
+}
+
 #[test]
 fn each_part_of_a_backup_gets_the_buffer_of_the_last() {
     const MARKED_BYTES: usize = 30 * VALUE_BYTES;

@@ -40,6 +40,9 @@ pub(crate) struct Flow {
     /// Bytes sent since the output was last empty, and whether that has been large.
     pub(crate) sent_bytes: usize,
     pub(crate) wants_large_output: bool,
+    /// It has asked its worker for a spare buffer, whether or not there was one, and has given none back since.
+    pub(crate) has_asked_for_input: bool,
+    pub(crate) has_asked_for_output: bool,
 }
 
 impl Default for Flow {
@@ -58,6 +61,8 @@ impl Default for Flow {
             reads_on: false,
             sent_bytes: 0,
             wants_large_output: false,
+            has_asked_for_input: false,
+            has_asked_for_output: false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::worker::connection::{BUFFER_KEEP_BYTES, Connection};
 use crate::worker::env::Env;
+use std::mem::take;
 
 /// All workers together keep this share of `maxmemory`, each within these bounds. It counts as overhead.
 const KEPT_SHARE: u64 = 64;
@@ -14,23 +15,25 @@ pub(crate) struct SpareBuffers {
     buffers: Vec<Vec<u8>>,
     /// So many, from the first on, have not been used since the last [`SpareBuffers::free_unused`].
     unused: usize,
-    /// A large request has come since then. The input of a deep pipeline would never be used again.
-    wants_input: bool,
 }
 
 impl SpareBuffers {
-    /// Takes the large buffers that a connection has emptied.
+    /// Takes the large buffers that a connection has asked for and emptied. Those that have grown by themselves would pile
+    /// up in the place of keys. Only an output is taken all the same if there is no other, since it is asked for next.
     #[inline]
     pub(crate) fn take_from(&mut self, env: &Env, connection: &mut Connection) {
         let is_spare = |buffer: &Vec<u8>| buffer.capacity() > BUFFER_KEEP_BYTES && buffer.is_empty();
-        if is_spare(&connection.output) {
-            connection.flow.wants_large_output = connection.flow.sent_bytes > BUFFER_KEEP_BYTES / 2;
-            self.keep(env, std::mem::take(&mut connection.output));
+        let Connection { input, output, flow, .. } = connection;
+        if is_spare(input) && take(&mut flow.has_asked_for_input) {
+            self.keep(env, take(input));
         }
-        connection.flow.sent_bytes = 0;
-        if is_spare(&connection.input) && self.wants_input {
-            self.keep(env, std::mem::take(&mut connection.input));
+        if is_spare(output) {
+            flow.wants_large_output = flow.sent_bytes > BUFFER_KEEP_BYTES / 2;
+            if take(&mut flow.has_asked_for_output) || self.buffers.is_empty() {
+                self.keep(env, take(output));
+            }
         }
+        flow.sent_bytes = 0;
     }
 
     /// Gives one to a connection whose last output was large. Call it before more is written.
@@ -45,18 +48,21 @@ impl SpareBuffers {
     fn lend_large_output(&mut self, connection: &mut Connection) {
         connection.flow.wants_large_output = false;
         if connection.output.capacity() == 0 {
+            connection.flow.has_asked_for_output = true;
             connection.output = self.take(0).unwrap_or_default();
         }
     }
 
     /// Moves the start of a large request to a buffer that has room for the `missing` bytes.
     #[cold]
-    pub(crate) fn lend_input(&mut self, input: &mut Vec<u8>, missing: usize) {
-        self.wants_input = true;
+    pub(crate) fn lend_input(&mut self, connection: &mut Connection, missing: usize) {
+        let input = &mut connection.input;
         let bytes = input.len() + missing;
-        if input.capacity() < bytes
-            && let Some(mut buffer) = self.take(bytes + missing / 16)
-        {
+        if input.capacity() >= bytes {
+            return;
+        }
+        connection.flow.has_asked_for_input = true;
+        if let Some(mut buffer) = self.take(bytes + missing / 16) {
             buffer.extend_from_slice(input);
             *input = buffer;
         }
@@ -65,7 +71,7 @@ impl SpareBuffers {
     /// Call once a second.
     pub(crate) fn free_unused(&mut self) {
         self.buffers.drain(..self.unused);
-        (self.unused, self.wants_input) = (self.buffers.len(), false);
+        self.unused = self.buffers.len();
     }
 
     #[cold]

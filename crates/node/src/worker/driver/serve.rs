@@ -115,10 +115,10 @@ impl Worker {
         self.buffers.put_back(batch);
         input.drain(..at);
         connection.timeline.consume(at, input.len(), self.env.turn_began);
-        if missing > BUFFER_KEEP_BYTES {
-            self.spare_buffers.lend_input(&mut input, missing);
-        }
         connection.input = input;
+        if missing > BUFFER_KEEP_BYTES {
+            self.spare_buffers.lend_input(&mut connection, missing);
+        }
         settle_input(self, conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.env.limits, self.env.node.stats.of(self.env.index));
         self.clients.put_back(conn_id, connection);
