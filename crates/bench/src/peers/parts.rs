@@ -3,7 +3,7 @@
 use super::results::Results;
 use super::{
     Settings, cluster, cluster_events, collections, distance, features, full, growth, hostile_lua, idle,
-    in_part, large, memory, moving, pairs, persistence, redis_benchmark, rest, shifting, strings,
+    in_part, large, links, memory, moving, pairs, persistence, redis_benchmark, rest, shifting, strings, tls,
     transactions, types,
 };
 use harness::Result;
@@ -66,6 +66,14 @@ pub(super) const PARTS: &[Part] = &[
     ),
     Part::extra("large", "values of 50 to 500 KB", large::run),
     Part::extra("cluster-events", "the cost of keyspace events on three nodes", cluster_events::run),
+    Part::extra("tls", "commands and handshakes over TLS", tls::run),
+    Part::extra("tls-cluster", "the cost of encrypted links", links::encrypted),
+    Part::extra("link-batches", "latency with and without batches on links", links::batches),
+    Part::extra(
+        "large-saves",
+        "the slowest read while a large collection is saved",
+        persistence::large_saves,
+    ),
     Part::extra("rest", "a full cache at rest, and 200 small stores", rest::run),
     Part::extra("more-strings", "pipeline 64, 1 KiB, zipf", strings::more)
         .memcached()

@@ -75,7 +75,9 @@ fn compare(
     Load { pipeline, requests }: Load,
     results: &mut Results,
 ) -> Result<[f64; 2]> {
-    let fill = |server: &Running| load(settings, server, &words(&["-t", "lpush", "-n", ELEMENTS])).map(drop);
+    let fill = |server: &Running| {
+        load(settings, server.address.port(), &words(&["-t", "lpush", "-n", ELEMENTS])).map(drop)
+    };
     let mut contenders = Contenders::start(targets, &[], fill)?;
     let requests = if settings.short { requests / 4 } else { requests };
     let mut ratios = vec![Vec::new(); targets.len()];
@@ -85,7 +87,7 @@ fn compare(
             words(&[&["-P", &pipeline.to_string(), "-n", &requests.to_string()], arguments].concat());
         let turns = contenders.measure(settings.rounds.div_ceil(4), |server, _| {
             let before = cpu_of(server.pid())?;
-            load(settings, server, &arguments).map_err(|error| format!("{test}: {error}"))?;
+            load(settings, server.address.port(), &arguments).map_err(|error| format!("{test}: {error}"))?;
             Ok((cpu_of(server.pid())? - before).as_secs_f64() * 1e6 / requests as f64)
         })?;
         let costs: Vec<f64> = turns.into_iter().map(midmean).collect();
@@ -107,12 +109,11 @@ fn compare(
 }
 
 /// Runs `redis-benchmark` for one test; operations per second. It stops at an error reply.
-fn load(settings: &Settings, server: &Running, arguments: &[String]) -> Result<f64> {
-    let port = server.address.port().to_string();
+pub(super) fn load(settings: &Settings, port: u16, arguments: &[String]) -> Result<f64> {
     let output = Command::new("taskset")
         .args(["-c", LOAD_PROCESSOR])
         .arg(settings.root.join(PROGRAM))
-        .args(["--csv", "-p", &port])
+        .args(["--csv", "-p", &port.to_string()])
         .args(arguments)
         .output()?;
     let text = String::from_utf8_lossy(&output.stdout);
