@@ -9,7 +9,7 @@ use crate::durability::snapshot::Writes;
 use harness::Result;
 use harness::generator::words;
 use harness::load::pin_to;
-use harness::resp_client::RespClient;
+use harness::resp_client::{Reply, RespClient};
 use harness::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use std::time::{Duration, Instant};
 
@@ -83,12 +83,21 @@ pub(super) fn large_saves(settings: &Settings, targets: &[Target], results: &mut
             call(client, "BGSAVE")?;
             during.push(slowest_ms(client, |client| client.figure("persistence", "rdb_bgsave_in_progress"))?);
             let end = Instant::now() + began.elapsed();
+            expect_saved(client)?;
             without.push(slowest_ms(client, |_| Ok((Instant::now() < end).into()))?);
         }
         grid.push(name, [during, without].map(|turns| format!("{:.1}", midmean(turns))));
     }
     results.grids.push(grid);
     Ok(())
+}
+
+/// A save that fails would hold up no client.
+fn expect_saved(client: &mut RespClient) -> Result<()> {
+    match call(client, "INFO persistence")? {
+        Reply::Bulk(info) if String::from_utf8_lossy(&info).contains("rdb_last_bgsave_status:ok") => Ok(()),
+        _ => Err("the save has failed".into()),
+    }
 }
 
 /// Sends one GET after another for as long as `goes_on` is not 0. Its own requests are timed too, since a stall may hit them.
