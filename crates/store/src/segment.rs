@@ -22,10 +22,10 @@ pub(crate) const SEGMENT_SLOTS_MAX: usize = 896;
 /// Records that a segment of the maximum size holds.
 const SEGMENT_LEN_MAX: usize = SEGMENT_SLOTS_MAX / 8 * 7;
 /// A database has a table in every partition, and with many stores most of those have a key or two.
-const SEGMENT_SLOTS_MIN: usize = 2;
+const SEGMENT_SLOTS_MIN: usize = 1;
 /// The allowed slot counts; above them, four per doubling. There are few because each step moves all slots.
-const SIZES: [usize; 11] =
-    [SEGMENT_SLOTS_MIN, 4, WINDOW_SLOTS, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
+const SIZES: [usize; 12] =
+    [SEGMENT_SLOTS_MIN, 2, 4, WINDOW_SLOTS, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
 pub(crate) const SLOT_BYTES: usize = size_of::<Option<MemberRecord>>();
 /// Prefetch distance of splits and walks, in slots.
@@ -88,9 +88,10 @@ impl<O: Payload> Segment<O> {
         self.slots.memory_bytes()
     }
 
-    /// Whether one more record keeps the load at seven eighths: beyond, probing gets long.
+    /// Whether one more record leaves an eighth of the slots unused: beyond, probing gets long. Fewer than eight
+    /// slots may all be used.
     pub(crate) fn has_room(&self) -> bool {
-        (self.len() + 1) * 8 <= self.slots() * 7
+        self.len() < self.slots() - self.slots() / 8
     }
 
     #[inline]
@@ -101,11 +102,10 @@ impl<O: Payload> Segment<O> {
         loop {
             let record = self.slots[slot].as_ref()?;
             let here = record.tag();
-            if here == tag {
-                if record.has_key(key) {
-                    return Some(slot);
-                }
-            } else if self.displacement(here, slot) < steps {
+            if here == tag && record.has_key(key) {
+                return Some(slot);
+            }
+            if self.displacement(here, slot) < steps {
                 return None;
             }
             slot = self.after(slot);
@@ -523,6 +523,32 @@ mod tests {
             let (high, low): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| mark_of_key(key) >> 31 == 1);
             check(&segment, &low);
             check(&upper, &high);
+        }
+    }
+
+    /// No unused slot ends a probe there.
+    #[test]
+    fn the_smallest_segments_work_with_every_slot_used() {
+        for seed in 0..if cfg!(miri) { 4 } else { 500 } {
+            let mut random = Random::seeded(seed);
+            let mut segment = Segment::smallest();
+            let mut keys = Vec::new();
+            for step in 0..20 {
+                if keys.len() == 4 || !keys.is_empty() && random.below(3) == 0 {
+                    let key: [u8; 8] = keys.swap_remove(random.below(keys.len() as u64) as usize);
+                    let slot = segment.find(mark_of_key(&key), &key).expect("it was inserted");
+                    assert_eq!(segment.remove(slot).expect("found").key(), key);
+                }
+                if !segment.has_room() {
+                    assert_eq!(segment.len(), segment.slots());
+                    segment.grow();
+                }
+                // Few marks, so that some segments hold one tag alone.
+                let mark = (random.below(4) as u32) << 30;
+                keys.push(key(mark, step));
+                segment.insert(mark, record(&key(mark, step)));
+                check(&segment, &keys);
+            }
         }
     }
 
