@@ -162,8 +162,9 @@ impl Mover {
         }
     }
 
-    pub(crate) fn array<T: Default>(&mut self, array: &mut Array<T>) {
-        if self.takes(array.should_move(), size_of_val(&**array)) {
+    pub(crate) fn array<T: Default + Any>(&mut self, array: &mut Array<T>) {
+        let is_sparse = if array.is_boxed() { self.is_sparse(array.first()) } else { array.should_move() };
+        if self.takes(is_sparse, size_of_val(&**array)) {
             array.relocate();
         }
     }

@@ -572,8 +572,9 @@ mod tests {
 
     #[test]
     fn slots_take_at_most_a_cache_line_more() {
-        let mut segment = Segment::new(0);
+        let mut segment = Segment::smallest();
         while segment.slots() < SEGMENT_SLOTS_MAX {
+            assert!(segment.slots() >= WINDOW_SLOTS || segment.bytes() == segment.slots() * SLOT_BYTES);
             segment.grow();
             assert!(cfg!(miri) || segment.bytes() - segment.slots() * SLOT_BYTES <= 65);
         }

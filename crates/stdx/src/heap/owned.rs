@@ -1,6 +1,7 @@
 //! Safe owners of blocks of the data heap: a byte string and an array.
 
 use super::{LEN_MAX, allocate, block_bytes, checked, free, layout, should_move};
+use crate::allocator::class_bytes;
 use crate::copying::PIECE_BYTES;
 use std::alloc::{alloc_zeroed, realloc};
 use std::mem::MaybeUninit;
@@ -153,6 +154,8 @@ impl Drop for Buffer {
 }
 
 /// Like a boxed slice, in twelve bytes. The byte before the elements says how far into its block they start.
+///
+/// One shorter than a cache line is a boxed slice indeed: the padding and the tag of a block could double its size.
 #[repr(C, packed(4))]
 pub struct Array<T> {
     first: NonNull<T>,
@@ -165,6 +168,10 @@ unsafe impl<T: Send> Send for Array<T> {}
 impl<T: Default> Array<T> {
     /// So many default elements.
     pub fn new(len: usize) -> Array<T> {
+        if Self::is_boxed_at(len) {
+            let elements: Box<[T]> = (0..len).map(|_| T::default()).collect();
+            return Array { first: NonNull::from(Box::leak(elements)).cast(), len: len as u32 };
+        }
         let (block_len, align) = Self::block_len_and_align(len);
         let block = allocate(block_len);
         let padding = align - block.addr().get() % align;
@@ -189,11 +196,29 @@ impl<T> Array<T> {
     /// The memory that it takes.
     #[inline]
     pub fn memory_bytes(&self) -> usize {
-        block_bytes(Self::block_len_and_align(self.len()).0)
+        if self.is_boxed() {
+            class_bytes(size_of_val(&**self))
+        } else {
+            block_bytes(Self::block_len_and_align(self.len()).0)
+        }
+    }
+
+    /// Whether the global allocator holds it, because it is short.
+    #[inline]
+    pub fn is_boxed(&self) -> bool {
+        Self::is_boxed_at(self.len())
+    }
+
+    #[inline]
+    fn is_boxed_at(len: usize) -> bool {
+        len < const { LINE_BYTES / size_of::<T>() }
     }
 
     /// Whether an evacuation asks for it to be relocated.
     pub fn should_move(&self) -> bool {
+        if self.is_boxed() {
+            return false;
+        }
         let (block, len) = self.block();
         // SAFETY: `new` allocated it so.
         unsafe { should_move(block, len) }
@@ -245,6 +270,10 @@ impl<T> DerefMut for Array<T> {
 
 impl<T> Drop for Array<T> {
     fn drop(&mut self) {
+        if self.is_boxed() {
+            // SAFETY: `new` leaked this box, and it is not used again.
+            return drop(unsafe { Box::from_raw(self.elements().as_ptr()) });
+        }
         let (block, len) = self.block();
         // SAFETY: neither the elements nor the block, which `new` allocated so, are used again.
         unsafe {

@@ -192,7 +192,7 @@ fn a_buffer_is_a_vector_on_both_sides_of_the_longest_block() {
 #[test]
 fn elements_are_aligned_moved_and_dropped_once() {
     let counted = Rc::new(());
-    for len in [0, 1, 127, 128, 70_000] {
+    for len in [0, 1, 7, 8, 127, 128, 70_000] {
         let mut array = Box::new(Array::new(len));
         array.fill(Some(Rc::clone(&counted)));
         array.relocate();
