@@ -4,6 +4,7 @@ use super::model::{call, exchange, words};
 use super::vectors::{RELEASED, await_index, succeed};
 use harness::Result;
 use harness::context::Context;
+use harness::histogram::median;
 use harness::report::Report;
 use harness::resp_client::RespClient;
 use harness::servers::{Running, SERVER_PROCESSOR, Target, cpu_of};
@@ -12,6 +13,7 @@ use std::time::Duration;
 use stdx::Random;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
+const TURNS: usize = 7;
 const WORDS: usize = 40;
 const VOCABULARY: f64 = 50_000.0;
 /// So many documents have each selective tag, whatever their number.
@@ -126,18 +128,21 @@ fn cpu_us(server: &Running, client: &mut RespClient, commands: &[Vec<Vec<u8>>]) 
     }
 }
 
-/// The keys begin like the prefixes of half of the indexes, and the others have none.
+/// The keys begin like the prefixes of half of the indexes, and the others have none. Two servers take turns, so that a
+/// slow stretch of the machine affects both.
 fn cost_of_indexes(target: &Target) -> Result<f64> {
-    let server = Running::start(target, SERVER_PROCESSOR, 1)?;
-    let client = &mut RespClient::connect(server.address, TIMEOUT)?;
-    let writes: Vec<_> = (0..16).map(|nth| words(&format!("SET key:{nth} value"))).collect();
-    let without = cpu_us(&server, client, &writes)?;
+    let plain = Running::start(target, SERVER_PROCESSOR, 1)?;
+    let indexed = Running::start(target, SERVER_PROCESSOR, 1)?;
+    let to_plain = &mut RespClient::connect(plain.address, TIMEOUT)?;
+    let to_indexed = &mut RespClient::connect(indexed.address, TIMEOUT)?;
     for nth in 0..250 {
         let prefix = if nth % 2 == 0 { format!("PREFIX 1 key{nth}: ") } else { String::new() };
-        call(client, &format!("FT.CREATE i{nth} {prefix}SCHEMA t TEXT"))?;
-        await_index(client, &format!("i{nth}"))?;
+        call(to_indexed, &format!("FT.CREATE i{nth} {prefix}SCHEMA t TEXT"))?;
+        await_index(to_indexed, &format!("i{nth}"))?;
     }
-    Ok(cpu_us(&server, client, &writes)? / without)
+    let writes: Vec<_> = (0..16).map(|nth| words(&format!("SET key:{nth} value"))).collect();
+    let turn = |_| Ok(cpu_us(&indexed, to_indexed, &writes)? / cpu_us(&plain, to_plain, &writes)?);
+    Ok(median(&(0..TURNS).map(turn).collect::<Result<Vec<_>>>()?))
 }
 
 /// A line for each query that it has: the name, and the microseconds.
